@@ -160,7 +160,8 @@ fn request(provider: &Provider, key: Option<&str>, outbound: Outbound<'_>) -> Op
         }
     }
     for (name, value) in &provider.headers {
-        if let (Ok(name), Ok(value)) = (HeaderName::try_from(name.as_str()), HeaderValue::from_bytes(value.as_bytes())) {
+        if let (Ok(name), Ok(value)) = (HeaderName::try_from(name.as_str()), HeaderValue::from_bytes(value.as_bytes()))
+        {
             headers.insert(name, value);
         }
     }

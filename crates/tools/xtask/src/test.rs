@@ -92,14 +92,16 @@ fn standard(steps: &mut Steps, skips: &SkipLog) -> Result<()> {
         })?;
         prepare::nextest()
     })?;
-    steps.check("Rust tests", || run(nextest(runner, "default").args(WORKSPACE).arg("--tests").envs(skips.variable())));
-    steps.check("doctests", || run(cargo(["test", "--doc", "--no-fail-fast"]).args(WORKSPACE)));
-
     let simulation = steps.must("build the simulation", Simulation::build)?;
     steps.overlap(
         |steps| {
-            steps.check("Python package", || python_package::test(&debug_node(), skips));
-            steps.check("Node.js package", || node_package::test(&debug_node()));
+            steps.check("Rust tests", || {
+                run(nextest(runner, "default").args(WORKSPACE).arg("--tests").envs(skips.variable()))
+            });
+            steps.check("doctests", || run(cargo(["test", "--doc", "--no-fail-fast"]).args(WORKSPACE)));
+            steps.check("Python and Node.js packages", || {
+                beside(|| node_package::test(&debug_node()), || python_package::test(&debug_node(), skips))
+            });
             steps.check("console smoke test", || console::smoke_test(&debug_node()));
         },
         |steps| {
@@ -173,12 +175,12 @@ fn node_under_test(steps: &mut Steps) -> Result<PathBuf> {
     }
 }
 
-/// Runs a build beside work that mostly waits, and waits for both.
-fn beside(build: impl FnOnce() -> Result<()> + Send, waiting: impl FnOnce() -> Result<()>) -> Result<()> {
+/// Runs two tasks at once, and waits for both.
+fn beside(first: impl FnOnce() -> Result<()> + Send, second: impl FnOnce() -> Result<()>) -> Result<()> {
     std::thread::scope(|scope| {
-        let building = scope.spawn(build);
-        let waited = waiting();
-        building.join().expect("the build does not panic").and(waited)
+        let first = scope.spawn(first);
+        let second = second();
+        first.join().expect("the task does not panic").and(second)
     })
 }
 
