@@ -81,7 +81,7 @@ test("middleware.js limits a Next.js application in the edge runtime, and skips 
     "module.exports = { experimental: { cpus: 1 }, outputFileTracingExcludes: { '*': ['**'] } };",
   );
   const next = "node_modules/next/dist/bin/next";
-  await run(process.execPath, [next, "build", "--experimental-build-mode", "compile"], options);
+  await run(process.execPath, [next, "build", "--webpack", "--experimental-build-mode", "compile"], options);
 
   const port = await freePort();
   options.env.TOLLGATE_URL = `http://127.0.0.1:2,${node.url}`;
