@@ -60,7 +60,8 @@ impl Authority {
             .expect("they are names");
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         params.not_after = rcgen::date_time_ymd(until, 1, 1);
-        let own = KeyPair::generate().expect("a key can be made");
+        // By default, Envoy accepts no other curve.
+        let own = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key can be made");
         let certificate = params.signed_by(&own, &self.issuer).expect("it is signed");
         let name = names.first().expect("a certificate names something");
         let files = CertificateFiles {
