@@ -26,7 +26,7 @@ async fn used_node(config: &str) -> Node {
 
 /// Runs a command whose last argument is a file with this text. Returns the output without the file's folder.
 #[track_caller]
-fn with_file(node: &Node, command: &str, text: &str, code: i32) -> String {
+pub(crate) fn with_file(node: &Node, command: &str, text: &str, code: i32) -> String {
     let file = node.home.path().join("new.yaml");
     std::fs::write(&file, text).expect("the folder is writable");
     run(&node.url, &format!("{command} {}", file.display()), code)
@@ -34,7 +34,7 @@ fn with_file(node: &Node, command: &str, text: &str, code: i32) -> String {
 }
 
 #[track_caller]
-fn assert_has(text: &str, parts: &[&str]) {
+pub(crate) fn assert_has(text: &str, parts: &[&str]) {
     assert!(parts.iter().all(|part| text.contains(part)), "expected {parts:?} in:\n{text}");
 }
 

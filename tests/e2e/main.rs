@@ -16,6 +16,7 @@ mod data_directory;
 mod decisions;
 mod demo;
 mod disks;
+mod edits;
 mod explain;
 mod first_minutes;
 mod forward_auth;

@@ -19,7 +19,7 @@ limits:
 ";
 
 /// Waits until the node's limits are `names`.
-async fn until_limits_are(node: &Node, names: &[&str]) {
+pub(crate) async fn until_limits_are(node: &Node, names: &[&str]) {
     let are_there = async || {
         let limits = node.get("/v1/limits").await.body;
         let found = limits["limits"].as_array().into_iter().flatten().filter_map(|limit| limit["name"].as_str());

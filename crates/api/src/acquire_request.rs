@@ -246,7 +246,7 @@ fn validate_inline_limit(limit: &LimitDocument) -> Result<(), FieldError> {
         ("prefix", limit.prefix.is_none()),
         ("except", limit.exceptions().is_empty()),
         ("replaces", limit.replaced().is_empty()),
-        ("shared_strict", !limit.shared_strict),
+        ("shared_strict", limit.shared_strict != Some(true)),
         ("max_loss", limit.max_loss.is_none()),
         ("scope", limit.scope != Some(crate::LimitScope::Region)),
     ];

@@ -128,7 +128,8 @@ pub use label_patterns::LabelPatterns;
 pub use labels::{Label, Labels};
 pub use lanes::{LaneAnswer, LaneList};
 pub use limit_document::{
-    Algorithm, Calendar, Consistency, LimitDocument, LimitList, LimitScope, LimitSource, OnUnavailable,
+    Algorithm, Calendar, Consistency, KEEP_USAGE_HEADER, LimitDocument, LimitList, LimitScope, LimitSource,
+    OnUnavailable,
 };
 pub use limit_page::LimitPage;
 pub use llm_call::{LlmCacheWishes, LlmCallKind, LlmCallRequest};

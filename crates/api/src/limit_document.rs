@@ -18,6 +18,12 @@ const MAX_NAMED_LABELS: usize = sizes::MAX_LABELS + 1;
 /// Maximum number of exceptions, and of names in `replaces`. A request that matches the limit checks each of them.
 const MAX_LISTED: usize = 16;
 
+/// From this period on, a rate is read as a quota. A token bucket would admit up to twice that in its first period.
+const SHORTEST_DEFAULT_WINDOW_NS: i64 = 60_000_000_000;
+
+/// The request header with which a change of limits is rejected if it would discard usage. Its value is `true`.
+pub const KEEP_USAGE_HEADER: &str = "tollgate-keep-usage";
+
 /// A limit definition, as used in the configuration file and in `PUT /v1/limits/{name}`.
 ///
 /// The algorithm determines which fields are required and which can be combined. A request may use the shorthands that the
@@ -64,9 +70,11 @@ pub struct LimitDocument {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub scope: Option<LimitScope>,
-    /// The rate limiting algorithm. Default: `token_bucket`.
-    #[serde(default)]
-    pub algorithm: Algorithm,
+    /// The rate limiting algorithm. If omitted, a limit with a period of a minute or more and no `burst_limit` is a
+    /// `sliding_window`, and any other is a `token_bucket`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
+    pub algorithm: Option<Algorithm>,
     /// Units per minute: shorthand for `rate` with `per: 1m`. A value of 0 bans all matching requests. If omitted, set
     /// `rate` and `per`. Not allowed for `concurrency`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -111,23 +119,28 @@ pub struct LimitDocument {
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub max_loss: Option<u64>,
     /// The guarantee that the limit provides when a node fails. Default: `exact`.
-    #[serde(default)]
-    pub consistency: Consistency,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
+    pub consistency: Option<Consistency>,
     /// How requests are decided while their shard has no quorum. Default: `error`.
-    #[serde(default)]
-    pub on_unavailable: OnUnavailable,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
+    pub on_unavailable: Option<OnUnavailable>,
     /// If `true`, the limit counts and reports usage but never denies a request. Default: `false`.
-    #[serde(default)]
-    pub shadow: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
+    pub shadow: Option<bool>,
     /// If `true`, the limit is lowered under load and in the `reduced` and `emergency` modes (see `GET /v1/mode`). It
     /// never exceeds its configured value. Default: `false`.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub adaptive: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
+    pub adaptive: Option<bool>,
     /// If `true`, requests are decided in Redis, using counters shared with legacy rate limiters. Requires a one-minute
     /// sliding window that matches a single endpoint. If Redis does not respond within 300 ms, `on_unavailable`
     /// applies: with `local` or `allow`, the cluster decides alone. Default: `false`.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub shared_strict: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
+    pub shared_strict: Option<bool>,
     /// Lets busy clients and nodes take units in advance and decide requests locally. If omitted,
     /// the bucket's leader decides every request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -165,12 +178,11 @@ pub enum LimitSource {
 }
 
 /// A rate limiting algorithm.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Algorithm {
     /// Refills at a steady rate, up to the burst. Implemented as GCRA, the generic cell rate algorithm of ITU-T I.371.
-    #[default]
     TokenBucket,
     /// Allows at most `rate` units in any interval of length `per`.
     SlidingWindow,
@@ -231,6 +243,19 @@ pub struct LimitList {
 }
 
 impl LimitDocument {
+    /// Returns `algorithm`, or the default for this rate.
+    pub fn effective_algorithm(&self) -> Algorithm {
+        // A period without a fixed length is a month, and `requests_per_minute` has no `per`.
+        let is_short = self.per.and_then(Period::nanos).is_some_and(|per_ns| per_ns < SHORTEST_DEFAULT_WINDOW_NS);
+        let has_burst = self.burst_limit.is_some();
+        self.algorithm.unwrap_or(if is_short || has_burst { Algorithm::TokenBucket } else { Algorithm::SlidingWindow })
+    }
+
+    /// Returns whether the rate is 0.
+    pub fn is_ban(&self) -> bool {
+        self.requests_per_minute == Some(0) || self.rate == Some(0)
+    }
+
     /// Returns the entries of `except`.
     pub fn exceptions(&self) -> &[BTreeMap<String, LabelPatterns>] {
         self.except.as_deref().unwrap_or_default()

@@ -21,7 +21,7 @@ use crate::BucketQuery;
 /// Time allowed for an alert receiver to respond, in milliseconds.
 const RECEIVER_MS: u64 = 20_000;
 
-/// Time allowed for a restore, in milliseconds. It commits up to about 20,000 changes sequentially.
+/// Time allowed for a restore, in milliseconds. During an upgrade, it commits up to 20,000 changes one by one.
 const RESTORE_MS: u64 = 3_600_000;
 
 /// Time allowed for changing a key, in milliseconds. Its commits queue behind those of concurrent changes.
@@ -41,6 +41,8 @@ pub struct Call {
     pub(crate) body: Option<CallBody>,
     /// Lets the node deduplicate a retried submission.
     pub(crate) idempotency_key: Option<String>,
+    /// True if the node must reject a change of limits that would reset their usage.
+    pub(crate) keeps_usage: bool,
     /// Maximum time that the node may hold the request, in milliseconds. Extends the deadline.
     pub(crate) wait_ms: u64,
     /// True if the call is safe to retry when its outcome is unknown.
@@ -77,6 +79,7 @@ impl Call {
             query: Vec::new(),
             body: None,
             idempotency_key: None,
+            keeps_usage: false,
             wait_ms: 0,
             is_idempotent: true,
             is_decision: false,

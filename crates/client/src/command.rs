@@ -205,8 +205,8 @@ pub async fn execute(command: &Command, connection: &Connection, is_terminal: bo
 /// Saves limits, if `command` is `limits put`. `compares` reads the previous definitions first.
 async fn put_limits(command: &Command, connection: &Connection, compares: bool) -> Option<Put> {
     let Command::Limits(arguments) = command else { return None };
-    let LimitsCommand::Put { file } = arguments.command() else { return None };
-    Some(Put::execute(file, arguments.replace, compares, connection).await)
+    let LimitsCommand::Put(arguments) = arguments.command() else { return None };
+    Some(Put::execute(arguments, compares, connection).await)
 }
 
 fn send<'a>(command: &'a Command, connection: &'a Connection) -> BoxFuture<'a, Result<Reply, Failure>> {

@@ -244,6 +244,7 @@ fn with_body(builder: RequestBuilder, call: &Call) -> RequestBuilder {
         Some(key) => builder.header("idempotency-key", key.as_bytes()),
         None => builder,
     };
+    let builder = if call.keeps_usage { builder.header(tollgate_api::KEEP_USAGE_HEADER, "true") } else { builder };
     match &call.body {
         Some(CallBody::Encoded { media_type, content }) => {
             builder.header(CONTENT_TYPE, *media_type).body(content.clone())

@@ -165,6 +165,12 @@ impl Pace {
         }
     }
 
+    /// Converts a span to units, rounding up. A negative span has none.
+    pub(crate) fn units_rounded_up(self, span: Ticks) -> u64 {
+        let units = self.units(span);
+        units.saturating_add(u64::from(self.span(units) < span))
+    }
+
     /// Converts a span to the nearest number of units. Ties round down.
     pub(crate) fn nearest_units(self, span: Ticks) -> u64 {
         let unit = i128::from(self.ticks_per_unit);

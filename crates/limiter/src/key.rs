@@ -113,6 +113,11 @@ impl Key {
         Self::from_bits(self.bits() ^ u128::from(limit.0.wrapping_mul(0x9e37_79b9_7f4a_7c15)))
     }
 
+    /// Derives another key in the same shard, which differs for each `other`.
+    pub(crate) fn mixed_with(self, other: Self) -> Self {
+        Self::from_bits(self.bits() ^ u128::from(other.0[0]))
+    }
+
     fn hash(prefix: &str, name: Option<&str>, values: impl IntoIterator<Item = Option<impl AsRef<str>>>) -> Self {
         let mut identity = SmallVec::<u8, 128>::new();
         let mut add = |part: Option<&str>| {

@@ -238,8 +238,9 @@ impl Leader {
         }
 
         // Convert the existing usage to the new algorithm.
-        if let Some(LimitChange { changed, .. }) = self.limit_change.take_if(|change| change.is_applied(state)) {
-            changed.iter().for_each(|id| self.limits.convert(state, *id));
+        let applied = self.limit_change.take_if(|change| change.is_applied(state));
+        if let Some(LimitChange { changed, conversions, .. }) = applied {
+            changed.iter().for_each(|id| self.limits.convert(state, *id, conversions.get(id).copied()));
             self.resets.extend(state, &changed);
 
             // A smaller limit permits smaller advances.

@@ -90,7 +90,7 @@ pub use labels::{Grouping, Network, Pattern, Patterns, Selector, endpoint_of_rou
 pub use leader::{
     AcquireOrigin, Budget, Correction, CounterRefusal, Credit, DecisionMode, GroupLoad, Leader, LeaderOptions,
 };
-pub use limit::{Algorithm, BUDGET_UNITS, COST_UNIT, Consistency, Limit, LimitName, OnUnavailable, Scope};
+pub use limit::{Algorithm, BUDGET_UNITS, COST_UNIT, Consistency, Limit, LimitName, OnUnavailable, Origin, Scope};
 pub use limit_error::LimitError;
 pub use limits::{Limits, MAX_LIMITS, Matched, Selected};
 pub use number::{Counter, Decimal, MAX_DECIMAL_BYTES, Number};

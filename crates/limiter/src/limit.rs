@@ -1,5 +1,6 @@
 //! The definition of a limit: the requests that it matches, its bucket keys and its algorithm.
 
+mod origin;
 mod stored;
 
 use std::borrow::Borrow;
@@ -8,6 +9,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::origin::Origin;
 use crate::{BucketStatus, Calendar, ClientSlices, Expiry, LimitError, Pace, Quota, Selector, Unit, Zone};
 
 /// The name of a limit: 1–64 characters from `[A-Za-z0-9_.-]`, which are safe in a URL path, a header and a metric.
@@ -155,6 +157,9 @@ pub struct Limit {
     /// Settings for client slices; `None` disables them.
     #[serde(default, skip_serializing_if = "stored::is_unset")]
     pub slices: Option<ClientSlices>,
+    /// The first definition; `None` until an edit [departs](Limit::with_origin_in) from it.
+    #[serde(default, skip_serializing_if = "stored::is_unset")]
+    pub origin: Option<Box<Origin>>,
 }
 
 /// The default `max_debt`, as a multiple of the capacity. An estimate can be far off, but a mistyped cost must not
@@ -198,6 +203,7 @@ impl Limit {
             max_debt: None,
             max_loss: None,
             slices: None,
+            origin: None,
         }
     }
 
@@ -256,14 +262,15 @@ impl Limit {
         self
     }
 
-    /// Prepares this limit to replace `present`. A ban defines no refill rate, so it inherits an algorithm of the same
-    /// kind. Its buckets then refill normally until the ban is lifted.
+    /// Prepares this limit to replace `present`, whose origin it keeps. A ban defines no refill rate, so it inherits an
+    /// algorithm of the same kind. Its buckets then refill normally until the ban is lifted.
     #[must_use]
     pub fn in_place_of(mut self, present: &Self) -> Self {
         let is_alike = std::mem::discriminant(&self.algorithm) == std::mem::discriminant(&present.algorithm);
         if self.is_ban && is_alike {
             self.algorithm = present.algorithm;
         }
+        self.origin = present.origin.clone().or(self.origin);
         self
     }
 
@@ -334,6 +341,11 @@ impl Algorithm {
         matches!(self, Self::Concurrency { .. })
     }
 
+    /// Returns whether one algorithm is a window and the other is paced, so that they store usage in different forms.
+    pub fn needs_conversion_to(&self, other: &Self) -> bool {
+        !self.is_of_permits() && !other.is_of_permits() && self.pace().is_some() != other.pace().is_some()
+    }
+
     /// Returns the algorithm as configured, without the shard's calendar correction.
     #[must_use]
     pub fn uncorrected(self) -> Self {
@@ -342,7 +354,7 @@ impl Algorithm {
     }
 
     /// Returns the pace of a token bucket or leaky bucket.
-    pub(crate) fn pace(&self) -> Option<Pace> {
+    pub fn pace(&self) -> Option<Pace> {
         match self {
             Self::TokenBucket(pace) | Self::LeakyBucket(pace) => Some(*pace),
             Self::SlidingWindow(_) | Self::FixedWindow(..) | Self::Concurrency { .. } => None,

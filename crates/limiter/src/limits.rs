@@ -202,6 +202,15 @@ impl Limits {
         self.note_change(id, Some(limit));
     }
 
+    /// Gives a limit a name that no other has. It keeps its id and its buckets.
+    pub fn rename(&mut self, old: &LimitName, new: &LimitName) {
+        debug_assert!(!self.by_name.contains_key(new), "{new} exists");
+        let Some((id, present)) = self.by_name.remove(old) else { return };
+        let limit = Arc::new(Limit { name: new.clone(), ..Limit::clone(&present) }.with_origin_in(&present));
+        self.by_name.insert(new.clone(), (id, Arc::clone(&limit)));
+        self.note_change(id, Some(limit));
+    }
+
     /// Makes the limits that are created from now on [colocated](LimitId::is_colocated). Existing limits keep their keys,
     /// even if they are replaced.
     pub fn colocate_new_limits(&mut self) {
@@ -369,17 +378,18 @@ impl Limit {
     /// then be [placed](Limits::placed).
     pub fn key_with_id<'a>(&self, id: LimitId, prefix: &str, label: impl Fn(&str) -> Option<&'a str>) -> Key {
         // Limits without `by` have no caller. Together in one shard, they would all load one leader.
-        if id.is_colocated() && !self.by.is_empty() {
+        let key = if id.is_colocated() && !self.by.is_empty() {
             Key::of_caller(self.key_prefix(prefix), self.groupings().map(|by| by.value(&label))).for_limit(id)
         } else {
             self.key(prefix, label)
-        }
+        };
+        self.apart_from_origin(key)
     }
 
     /// Returns the key that hashes the limit's name too. A cluster's buckets have [`Limit::key_with_id`], which differs
     /// for a [colocated](LimitId::is_colocated) limit.
     pub fn key<'a>(&self, prefix: &str, label: impl Fn(&str) -> Option<&'a str>) -> Key {
-        Key::of_bucket(self.key_prefix(prefix), &self.name, self.groupings().map(|by| by.value(&label)))
+        Key::of_bucket(self.key_prefix(prefix), self.key_name(), self.groupings().map(|by| by.value(&label)))
     }
 
     fn key_prefix<'a>(&self, prefix: &'a str) -> &'a str {

@@ -215,6 +215,8 @@ tollgate_planted_bugs::planted! {
     DenialsOutliveMove = "denials-outlive-move",
     /// A ban of another kind of algorithm resets the buckets.
     BanRefills = "ban-refills",
+    /// The replicas drop a limit's usage when it changes between a window and a token bucket.
+    ConversionForgetsUsage = "conversion-forgets-usage",
     /// A node leaves although its removal was cancelled.
     CancelledNodeLeaves = "cancelled-node-leaves",
     /// A request is admitted because its checks found capacity, without charging all of its buckets.

@@ -23,7 +23,7 @@ pub use counter_table::CounterWrites;
 pub(crate) use counter_table::{CounterRecord, CounterTable, disown};
 pub(crate) use expired::{Expired, share_of};
 use expired::{MANY_ONE_IN, SAMPLED_KEYS};
-pub(crate) use limit_state::{Allowance, CEILING_RETENTION_NS, GrantKind, LimitState};
+pub(crate) use limit_state::{Allowance, CEILING_RETENTION_NS, Conversion, GrantKind, LimitState};
 use limit_states::LimitStates;
 
 use crate::{
@@ -99,13 +99,13 @@ impl State {
         now < self.horizon.plus(lead_ns) && self.limits.is_any_recovering(horizon, now)
     }
 
-    /// Returns whether a change to `shapes` would rescale the usage assumed from an earlier leader's horizon. A slower
-    /// pace could stretch those seconds of recovery to hours.
+    /// Returns whether a change to `shapes` would carry over the usage assumed from an earlier leader's horizon. A
+    /// slower pace or a window could stretch those seconds of recovery to hours.
     pub fn would_prolong_recovery(&self, shapes: &[LimitSpec], now: ShardTime, lead_ns: i64) -> bool {
         let horizon = self.recovery_horizon(now, lead_ns);
         let is_prolonged = |shape: &LimitSpec| {
             let limit = self.limits.get(shape.id).filter(|limit| limit.recovers(horizon, now));
-            limit.is_some_and(|limit| limit.algorithm != shape.algorithm && limit.is_compatible_with(&shape.algorithm))
+            limit.is_some_and(|limit| limit.algorithm != shape.algorithm && !shape.algorithm.is_of_permits())
         };
         shapes.iter().any(is_prolonged)
     }
@@ -274,6 +274,9 @@ impl State {
                 self.advance(*stamp);
                 self.amend(*version, shapes, removed, ceilings)
             }
+            Command::Convert { leadership, stamp, shapes, ceilings } => {
+                self.guarded(*leadership, *stamp, keys, |state| state.convert(shapes, ceilings))
+            }
             Command::HandOver { leadership, stamp } => self.guarded(*leadership, *stamp, keys, Self::hand_over),
         }
     }
@@ -435,6 +438,14 @@ impl State {
         self.limits_version = version;
         self.assert_consistent();
         Applied::Reshaped(version)
+    }
+
+    fn convert(&mut self, shapes: &[LimitSpec], ceilings: &[(BucketId, ShardTime)]) -> Applied {
+        self.with_buckets(ceilings, |limit, bucket, ceiling| limit.raise_ceiling(bucket.key, ceiling));
+        for shape in shapes {
+            self.limits.update(shape.id, |limit| limit.convert(shape, self.stamp.at));
+        }
+        Applied::Reshaped(self.limits_version)
     }
 
     /// Drops some expired records, counters and grants. Sweeps the largest limit, which dominates memory use, and one more in

@@ -242,7 +242,10 @@ export interface components {
              *     never exceeds its configured value. Default: `false`.
              */
             adaptive?: boolean;
-            /** @description The rate limiting algorithm. Default: `token_bucket`. */
+            /**
+             * @description The rate limiting algorithm. If omitted, a limit with a period of a minute or more and no `burst_limit` is a
+             *     `sliding_window`, and any other is a `token_bucket`.
+             */
             algorithm?: components["schemas"]["Algorithm"];
             /**
              * Format: int64

@@ -35,7 +35,8 @@ pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violatio
     keep_order_through_a_change(stage, random)?;
     hold_a_permit_in_a_list(stage, random)?;
     move_a_denied_bucket(stage)?;
-    lift_a_ban(stage, random)
+    lift_a_ban(stage, random)?;
+    change_the_algorithm(stage, random)
 }
 
 /// Empties a bucket, and queues requests at it in a known order.
@@ -148,4 +149,24 @@ fn lift_a_ban(stage: &mut Stage, random: &mut Random) -> Result<(), Violation> {
         at_most(name, admitted + stage.admitted(*random.one_of(&NODES), name, 3), 3)?;
     }
     Ok(())
+}
+
+/// The usage survives changes between token buckets and windows, and the loss of any leader's memory in between.
+fn change_the_algorithm(stage: &mut Stage, random: &mut Random) -> Result<(), Violation> {
+    const UNITS: u64 = 40;
+    let period = 3_001 * day();
+    let quota = Quota::new(UNITS, period as i64 * MS_NS).expect("a valid quota");
+    let (mut admitted, first) = (0, random.within(0..=1));
+    for round in first..first + 4 {
+        let window = *random.one_of(&[Algorithm::SlidingWindow(quota), Algorithm::FixedWindow(quota, None)]);
+        let algorithm = if round % 2 == 0 { paced(UNITS, period) } else { window };
+        stage.put_limit(&limit("converted", &["converted"], algorithm))?;
+        if random.happens(500_000) {
+            stage.pass(random.within(0..=20));
+            stage.reboot(*random.one_of(&NODES));
+            stage.until_ready()?;
+        }
+        admitted += stage.admitted(*random.one_of(&NODES), "converted", 14);
+    }
+    at_most("a limit whose algorithm changes", admitted, UNITS)
 }

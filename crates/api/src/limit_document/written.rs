@@ -36,7 +36,8 @@ pub(super) struct WrittenLimit {
     by: Names,
     #[serde(deserialize_with = "present")]
     scope: Option<LimitScope>,
-    algorithm: Algorithm,
+    #[serde(deserialize_with = "present")]
+    algorithm: Option<Algorithm>,
     #[serde(deserialize_with = "integer::some_whole")]
     requests_per_minute: Option<u64>,
     #[serde(deserialize_with = "present")]
@@ -53,11 +54,16 @@ pub(super) struct WrittenLimit {
     max_debt: Option<u64>,
     #[serde(deserialize_with = "max_loss")]
     max_loss: Option<u64>,
-    consistency: Consistency,
-    on_unavailable: OnUnavailable,
-    shadow: bool,
-    adaptive: bool,
-    shared_strict: bool,
+    #[serde(deserialize_with = "present")]
+    consistency: Option<Consistency>,
+    #[serde(deserialize_with = "present")]
+    on_unavailable: Option<OnUnavailable>,
+    #[serde(deserialize_with = "present")]
+    shadow: Option<bool>,
+    #[serde(deserialize_with = "present")]
+    adaptive: Option<bool>,
+    #[serde(deserialize_with = "present")]
+    shared_strict: Option<bool>,
     #[serde(deserialize_with = "present")]
     slices: Option<SlicesDocument>,
     #[serde(deserialize_with = "present")]
@@ -70,7 +76,7 @@ impl TryFrom<WrittenLimit> for LimitDocument {
     fn try_from(written: WrittenLimit) -> Result<Self, &'static str> {
         let per = match (written.rate.as_ref().and_then(|rate| rate.per), written.per) {
             (Some(_), Some(_)) => return Err("`rate` has a period already: remove `per`, or make `rate` a number"),
-            (Some(_), None) if written.algorithm == Algorithm::Concurrency => {
+            (Some(_), None) if written.algorithm == Some(Algorithm::Concurrency) => {
                 return Err("`concurrency` has no rate: set the number of permits with `burst_limit`");
             }
             (in_rate, per) => in_rate.or(per),

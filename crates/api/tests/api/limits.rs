@@ -194,14 +194,18 @@ prop_compose! {
         let ([requests_per_minute, rate, burst_limit], [per, ttl]) = (figures, durations);
         let [monthly, eventual, deny, shadow, adaptive, shared_strict] = choices;
         LimitDocument {
-source: None,
-            name, prefix, matches, unit, by, algorithm, requests_per_minute, rate, per, burst_limit, ttl, max_debt, max_loss: None, shadow, adaptive,
-            shared_strict,
+            name, prefix, matches, unit, by, requests_per_minute, rate, per, burst_limit, ttl, max_debt,
+            source: None,
+            max_loss: None,
+            algorithm: Some(algorithm),
+            shadow: Some(shadow),
+            adaptive: adaptive.then_some(true),
+            shared_strict: Some(shared_strict),
             except: None,
             replaces: None,
             calendar: monthly.then_some(Calendar("utc".into())),
-            consistency: if eventual { Consistency::Eventual } else { Consistency::Exact },
-            on_unavailable: if deny { OnUnavailable::Deny } else { OnUnavailable::Local },
+            consistency: eventual.then_some(Consistency::Eventual),
+            on_unavailable: Some(if deny { OnUnavailable::Deny } else { OnUnavailable::Local }),
             slices: None,
             scope: adaptive.then_some(tollgate_api::LimitScope::Region),
         }

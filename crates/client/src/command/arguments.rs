@@ -202,37 +202,11 @@ impl SettleArguments {
 }
 
 /// Arguments of `limits`.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct LimitsArguments {
     /// The subcommand. Defaults to `list`.
+    #[command(subcommand)]
     command: Option<LimitsCommand>,
-    /// The flag of `put`. A new field in its public variant would break existing patterns.
-    pub(super) replace: bool,
-}
-
-impl Args for LimitsArguments {
-    fn augment_args(command: clap::Command) -> clap::Command {
-        let replace = Arg::new("replace").long("replace").action(ArgAction::SetTrue);
-        let replace = replace.help("Keep nothing of an existing limit's prefix, match, by, except and replaces");
-        LimitsCommand::augment_subcommands(command).mut_subcommands(|subcommand| {
-            if subcommand.get_name() == "put" { subcommand.arg(replace.clone()) } else { subcommand }
-        })
-    }
-
-    fn augment_args_for_update(command: clap::Command) -> clap::Command {
-        Self::augment_args(command)
-    }
-}
-
-impl FromArgMatches for LimitsArguments {
-    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let command = matches.subcommand().map(|_| LimitsCommand::from_arg_matches(matches)).transpose()?;
-        Ok(Self { command, replace: matches.subcommand_matches("put").is_some_and(|put| put.get_flag("replace")) })
-    }
-
-    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
-        Self::from_arg_matches(matches).map(|arguments| *self = arguments)
-    }
 }
 
 impl LimitsArguments {
@@ -257,17 +231,27 @@ pub enum LimitsCommand {
     /// The change applies from the next decision. The output says how many recent requests each limit matches.
     ///
     /// The file holds one limit, or `limits` and `rate_limits` as in the configuration or from `tollgate limits --json`.
-    /// If a single limit omits all of `prefix`, `match` and `by`, an existing limit keeps them, unless --replace is set.
-    /// The limits of a list are always replaced in full.
-    Put {
-        /// YAML or JSON file, or - for standard input
-        file: String,
-    },
+    /// A single limit without `prefix`, `match` and `by` keeps the fields that it omits, unless --replace is set. The
+    /// limits of a list are replaced in full, and take effect together.
+    Put(PutArguments),
     /// Delete a limit
     Delete {
         /// Name of the limit
         name: String,
     },
+}
+
+/// Arguments of `limits put`.
+#[derive(Args, Clone, Debug, PartialEq, Eq)]
+pub struct PutArguments {
+    /// YAML or JSON file, or - for standard input
+    pub(super) file: String,
+    /// Keep nothing of an existing limit's definition
+    #[arg(long)]
+    pub(super) replace: bool,
+    /// Save a change even if it resets a limit's usage
+    #[arg(long)]
+    pub(super) force: bool,
 }
 
 /// Subcommands of `buckets`.

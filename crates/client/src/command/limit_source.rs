@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use serde::Deserialize;
 use serde_json::{Map, Value as Json};
-use tollgate_api::{FieldError, LimitDocument, LimitSource, Problem, integer};
+use tollgate_api::{Algorithm, FieldError, LimitDocument, LimitSource, Problem, integer};
 use tollgate_yaml::{Node, SourceError, Value};
 
 use super::{Failure, limit_file};
@@ -97,11 +97,15 @@ impl LimitFile {
     /// limit that was sent there, and returns the rest.
     pub(super) fn locate<'a>(&self, error: Error, find: impl Fn(&str) -> Option<(&'a Entry, &str)>) -> Failure {
         let locate = || {
-            let Error::Refused(Problem { status: 400, field: Some(field), detail, .. }) = &error else { return None };
+            let Error::Refused(Problem { status: status @ (400 | 409), field: Some(field), detail, .. }) = &error
+            else {
+                return None;
+            };
             let (entry, rest) = find(field)?;
             let problem =
                 detail.strip_prefix(field.as_str()).and_then(|rest| rest.strip_prefix(": ")).unwrap_or(detail);
-            let own = FieldError::new(rest.trim_start_matches('.'), problem);
+            let advice = if *status == 409 { "; nothing was saved: if you mean that, pass --force" } else { "" };
+            let own = FieldError::new(rest.trim_start_matches('.'), format!("{problem}{advice}"));
             let tree = tollgate_yaml::read_file(&self.name, &self.text).ok()?;
             Some(tree.locate(if entry.place.is_empty() { own } else { own.within(&entry.place) }))
         };
@@ -165,10 +169,11 @@ impl List {
             document: LimitDocument {
                 matches: [("tier".to_owned(), name.clone().into())].into(),
                 by: vec!["user".to_owned()],
+                algorithm: Some(Algorithm::TokenBucket),
                 requests_per_minute: Some(requests_per_minute),
                 name,
                 burst_limit,
-                adaptive,
+                adaptive: Some(adaptive),
                 ..LimitDocument::default()
             },
         };

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tollgate_api::{LimitDocument, LimitList, LimitReview, RestoreAnswer, ReviewAnswer, ReviewFinding, ReviewRequest};
 
-use super::arguments::Connection;
+use super::arguments::{Connection, PutArguments};
 use super::failure::Failure;
 use super::limit_source::{Entry, LimitFile, indexed};
 use super::outcome::{DEADLINE, Outcome};
@@ -33,15 +33,15 @@ enum Saved {
 }
 
 impl Put {
-    /// Saves the limits of `file`. `compares` reads their previous definitions, to say what has changed.
-    pub(super) async fn execute(file: &str, replaces: bool, compares: bool, connection: &Connection) -> Self {
+    /// Saves the limits of a file. `compares` reads their previous definitions, to say what has changed.
+    pub(super) async fn execute(arguments: &PutArguments, compares: bool, connection: &Connection) -> Self {
         let save = async {
-            let (file, client) = (LimitFile::read(file)?, connection.client(DEADLINE)?);
+            let (file, client) = (LimitFile::read(&arguments.file)?, connection.client(DEADLINE)?);
             let before = if compares { stored(&file, &client).await? } else { Stored::new() };
             if file.is_list {
-                save_list(&file, &before, &client).await
+                save_list(&file, arguments, &before, &client).await
             } else {
-                save_limit(&file, replaces, before, &client).await
+                save_limit(&file, arguments, before, &client).await
             }
         };
         match Box::pin(save).await {
@@ -92,18 +92,24 @@ fn changes(before: Option<&LimitDocument>, after: Option<&LimitDocument>) -> Vec
 
 async fn save_limit(
     file: &LimitFile,
-    replaces: bool,
+    arguments: &PutArguments,
     before: Stored,
     client: &Client,
 ) -> Result<(Put, Reply), Failure> {
     let entry = &file.entries[0];
-    let reply = client.send(&Call::put_limit_replacing(&entry.document, replaces)).await?;
+    let call = Call { keeps_usage: !arguments.force, ..Call::put_limit_replacing(&entry.document, arguments.replace) };
+    let reply = client.send(&call).await?;
     let saved = reply.answer().ok().map(|limit| Saved::Limit { limit, before });
     Ok(Put::of_reply(reply, saved, |error| file.locate(error, |field| Some((entry, field)))))
 }
 
 /// The review validates all limits together, so that an error in one leaves all unchanged.
-async fn save_list(file: &LimitFile, before: &Stored, client: &Client) -> Result<(Put, Reply), Failure> {
+async fn save_list(
+    file: &LimitFile,
+    arguments: &PutArguments,
+    before: &Stored,
+    client: &Client,
+) -> Result<(Put, Reply), Failure> {
     let documents = |entries: &[&Entry]| entries.iter().map(|entry| entry.document.clone()).collect();
     let (own, all) = (file.own_entries(), Vec::from_iter(&file.entries));
     let request = ReviewRequest { limits: documents(&own) };
@@ -115,7 +121,7 @@ async fn save_list(file: &LimitFile, before: &Stored, client: &Client) -> Result
     };
 
     let body = serde_json::to_string(&LimitList { limits: documents(&all) }).expect("API types serialize");
-    let reply = client.send(&Call::restore(body, true)).await?;
+    let reply = client.send(&Call { keeps_usage: !arguments.force, ..Call::restore(body, true) }).await?;
     let restored = reply.answer::<RestoreAnswer>().map(|answer| answer.restored).unwrap_or_default();
     let changed: BTreeSet<_> = restored.iter().filter_map(|name| name.strip_prefix("limit ")).collect();
     let is_brief = changed.len() > MAX_DESCRIBED;

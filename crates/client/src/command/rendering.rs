@@ -147,7 +147,7 @@ fn limits(arguments: &LimitsArguments, reply: &Reply, is_terminal: bool) -> Resu
     match arguments.command() {
         LimitsCommand::List => limits::limit_table(reply, is_terminal),
         LimitsCommand::Get { .. } => limits::limit_yaml(reply),
-        LimitsCommand::Put { .. } => operations::saved_limits(reply),
+        LimitsCommand::Put(_) => operations::saved_limits(reply),
         LimitsCommand::Delete { name } => done(reply, &format!("deleted limit {name}")),
     }
 }

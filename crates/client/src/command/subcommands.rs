@@ -178,7 +178,7 @@ impl LimitsArguments {
         match self.command() {
             LimitsCommand::List => Call::limits(),
             LimitsCommand::Get { name } => Call::limit(name),
-            LimitsCommand::Put { .. } => unreachable!("`put_limits` makes the calls of this command"),
+            LimitsCommand::Put(_) => unreachable!("`put_limits` makes the calls of this command"),
             LimitsCommand::Delete { name } => Call::delete_limit(name),
         }
     }

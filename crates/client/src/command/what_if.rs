@@ -28,7 +28,7 @@ Nothing is saved or charged. To apply the limits, pass the same file to `tollgat
 pub struct WhatIfArguments {
     /// YAML or JSON file with the new or edited limits, as for `tollgate limits put`, or - for standard input
     file: String,
-    /// Keep nothing of an existing limit's prefix, match, by, except and replaces
+    /// Keep nothing of an existing limit's definition
     #[arg(long)]
     replace: bool,
     /// Seconds of recorded traffic to replay [default: 900]

@@ -104,6 +104,16 @@ impl Tokens {
         true
     }
 
+    /// Adds all tokens, or none if [`Tokens::add`] rejects one.
+    pub fn add_all(&mut self, tokens: &[(String, Token)]) -> bool {
+        let mut extended = self.clone();
+        let fit = tokens.iter().all(|(id, token)| extended.add(id, token.clone()));
+        if fit {
+            *self = extended;
+        }
+        fit
+    }
+
     /// Removes a token. Returns `false` if the ID is unknown.
     pub fn revoke(&mut self, id: &str) -> bool {
         let is_known = self.by_id.remove(id).is_some();

@@ -4,6 +4,7 @@
 //! configuration file and in `PUT /v1/limits/{name}`, and the output of a `GET` is valid input for a `PUT`.
 #![warn(missing_docs)]
 
+mod edit;
 mod meaning;
 mod to_document;
 
@@ -15,6 +16,7 @@ use tollgate_limiter::{
     OnUnavailable, Pace, Pattern, Quota, Region, Scope, Selector, Unit, Zone,
 };
 
+pub use edit::{completed_edit, usage_loss};
 pub use meaning::{Doubt, check_meaning, check_replaces, doubts};
 pub use to_document::document_from_limit;
 
@@ -68,7 +70,7 @@ pub fn inline_limit_from_document(document: &LimitDocument) -> Result<Limit, Fie
 fn max_loss_of(document: &LimitDocument, algorithm: Algorithm) -> Result<Option<u64>, FieldError> {
     let (most, reason) = match algorithm {
         Algorithm::LeakyBucket(_) | Algorithm::Concurrency { .. } => (0, "this algorithm commits every unit first"),
-        _ if is_ban(document) => return Ok(document.max_loss),
+        _ if document.is_ban() => return Ok(document.max_loss),
         _ => (algorithm.capacity() / 10, "a tenth of the burst or quota"),
     };
     match document.max_loss {
@@ -81,7 +83,7 @@ fn scope_of(document: &LimitDocument) -> Result<Scope, FieldError> {
     if document.scope != Some(tollgate_api::LimitScope::Region) {
         return Ok(Scope::Global);
     }
-    let problem = if document.shared_strict {
+    let problem = if document.shared_strict == Some(true) {
         "`region` cannot be combined with `shared_strict`, whose counter in Redis is global"
     } else if document.by.iter().chain(document.matches.keys()).any(|label| label == Region::LABEL) {
         "`region` uses the region of the receiving node, so `by` and `match` cannot name a label `region`"
@@ -108,16 +110,17 @@ fn named_limit(name: LimitName, document: &LimitDocument) -> Result<Limit, Field
         spans_prefixes: false,
         scope: scope_of(document)?,
         algorithm,
-        adaptive: document.adaptive.then(|| Box::new(algorithm)),
+        adaptive: (document.adaptive == Some(true)).then(|| Box::new(algorithm)),
         is_shared: is_shared(document, algorithm)?,
-        is_ban: is_ban(document),
-        consistency: consistency_of(document.consistency),
-        on_unavailable: on_unavailable_of(document.on_unavailable),
-        shadow: document.shadow,
+        is_ban: document.is_ban(),
+        consistency: consistency_of(document.consistency.unwrap_or_default()),
+        on_unavailable: on_unavailable_of(document.on_unavailable.unwrap_or_default()),
+        shadow: document.shadow == Some(true),
         reservation_ttl_ns: reservation_ttl_ns(document, algorithm)?,
         max_debt: document.max_debt,
         max_loss: max_loss_of(document, algorithm)?,
         slices: slices_of(document, algorithm)?,
+        origin: None,
     };
     meaning::check_routes(&limit)?;
     Ok(limit)
@@ -138,6 +141,7 @@ pub fn limit_from_tier(name: &str, tier: &TierDocument) -> Result<Limit, FieldEr
         name: name.to_owned(),
         matches: [(TIER_LABEL.to_owned(), name.to_owned().into())].into(),
         by: vec![USER_LABEL.to_owned()],
+        algorithm: Some(tollgate_api::Algorithm::TokenBucket),
         requests_per_minute: Some(tier.requests_per_minute),
         burst_limit: tier.burst_limit,
         ..LimitDocument::default()
@@ -147,7 +151,7 @@ pub fn limit_from_tier(name: &str, tier: &TierDocument) -> Result<Limit, FieldEr
 /// Returns whether the limit is `shared_strict`, after checking that legacy rate limiters can enforce it too.
 fn is_shared(document: &LimitDocument, algorithm: Algorithm) -> Result<bool, FieldError> {
     const FIELD: &str = "shared_strict";
-    if !document.shared_strict {
+    if document.shared_strict != Some(true) {
         return Ok(false);
     }
 
@@ -158,7 +162,7 @@ fn is_shared(document: &LimitDocument, algorithm: Algorithm) -> Result<bool, Fie
         (true, true) if !document.exceptions().is_empty() || !document.replaced().is_empty() => {
             "cannot be combined with `except` or `replaces`, which legacy limiters would ignore"
         }
-        (true, true) if !document.shadow && !document.adaptive => return Ok(true),
+        (true, true) if document.shadow != Some(true) && document.adaptive != Some(true) => return Ok(true),
         (true, true) => "cannot be combined with `shadow` or `adaptive`",
         (false, _) => "needs `algorithm: sliding_window` and `requests_per_minute` to match legacy limiters",
         (_, false) => "needs `match` with only one exact endpoint, and cannot be combined with `by` or `unit`",
@@ -166,17 +170,12 @@ fn is_shared(document: &LimitDocument, algorithm: Algorithm) -> Result<bool, Fie
     Err(FieldError::new(FIELD, problem))
 }
 
-/// Returns whether the document's rate is 0.
-fn is_ban(document: &LimitDocument) -> bool {
-    document.requests_per_minute == Some(0) || document.rate == Some(0)
-}
-
 fn algorithm_of(document: &LimitDocument) -> Result<Algorithm, FieldError> {
     use tollgate_api::Algorithm as Written;
-    if document.calendar.is_some() && document.algorithm != Written::FixedWindow {
+    if document.calendar.is_some() && document.algorithm != Some(Written::FixedWindow) {
         return Err(FieldError::new("calendar", "needs `algorithm: fixed_window`"));
     }
-    match document.algorithm {
+    match document.effective_algorithm() {
         Written::TokenBucket => pace_of(document).map(Algorithm::TokenBucket),
         Written::LeakyBucket => pace_of(document).map(Algorithm::LeakyBucket),
         Written::SlidingWindow => quota_of(document).map(Algorithm::SlidingWindow),
@@ -225,7 +224,7 @@ fn pace_of(document: &LimitDocument) -> Result<Pace, FieldError> {
     let rate = rate_of(document)?;
     let per_ns = length_ns("per", rate.per)?;
     let burst = document.burst_limit.unwrap_or(rate.units);
-    if is_ban(document) {
+    if document.is_ban() {
         // A ban admits nothing, so its refill rate is irrelevant. Preserve the document's burst.
         let burst = document.burst_limit.unwrap_or(1);
         return Pace::new(burst.max(1), per_ns, burst).map_err(|error| rate.error(error));
@@ -357,9 +356,13 @@ fn slices_of(document: &LimitDocument, algorithm: Algorithm) -> Result<Option<Cl
     }
     let problem = match algorithm {
         Algorithm::LeakyBucket(_) | Algorithm::Concurrency { .. } => Some("needs a token bucket or a window"),
-        _ if document.shared_strict => Some("cannot be combined with `shared_strict`, which decides in Redis"),
-        _ if document.adaptive => Some("cannot be combined with `adaptive`, which changes the rate during a slice"),
-        _ if document.consistency == tollgate_api::Consistency::Eventual => Some("needs `consistency: exact`"),
+        _ if document.shared_strict == Some(true) => {
+            Some("cannot be combined with `shared_strict`, which decides in Redis")
+        }
+        _ if document.adaptive == Some(true) => {
+            Some("cannot be combined with `adaptive`, which changes the rate during a slice")
+        }
+        _ if document.consistency == Some(tollgate_api::Consistency::Eventual) => Some("needs `consistency: exact`"),
         _ => None,
     };
     match problem {

@@ -214,9 +214,30 @@ fn a_limit_needs_a_name_that_fits_a_path() {
 }
 
 #[test]
+fn a_period_of_a_minute_or_more_is_a_sliding_window_unless_it_has_a_burst() {
+    for (fields, expected) in [
+        ("rate: 1000/day", "sliding_window"),
+        ("rate: 5, per: 60s", "sliding_window"),
+        ("requests_per_minute: 5", "sliding_window"),
+        ("rate: 5, per: 59s", "token_bucket"),
+        ("rate: 10/s", "token_bucket"),
+        ("rate: 1000/day, burst_limit: 1000", "token_bucket"),
+        ("rate: 1000/day, algorithm: token_bucket", "token_bucket"),
+    ] {
+        let document = serde_saphyr::from_str(&format!("{{name: n, {fields}}}")).expect(fields);
+        for limit in [limit_from_document(&document), inline_limit_from_document(&document)] {
+            assert_eq!(limit.expect(fields).algorithm.kind(), expected, "{fields}");
+        }
+    }
+    let tier = limit_from_tier("pro", &TierDocument { requests_per_minute: 60, burst_limit: None });
+    assert_eq!(tier.expect("a valid tier").algorithm.kind(), "token_bucket");
+}
+
+#[test]
 fn what_is_absent_has_the_documented_default() {
     let expected = Limit {
         name: LimitName::new("n").expect("a legal name"),
+        origin: None,
         prefix: None,
         selectors: vec![],
         unit: Unit::default(),
@@ -376,6 +397,7 @@ prop_compose! {
             max_debt, max_loss: None,
             slices: None,
             scope: Scope::Global,
+            origin: None,
         }
     }
 }

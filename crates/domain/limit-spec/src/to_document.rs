@@ -26,11 +26,11 @@ pub fn document_from_limit(limit: &Limit) -> LimitDocument {
         ttl: Some(period_of(limit.reservation_ttl_ns)),
         max_debt: limit.max_debt,
         max_loss: limit.max_loss,
-        consistency: consistency_document(limit.consistency),
-        on_unavailable: on_unavailable_document(limit.on_unavailable),
-        shadow: limit.shadow,
-        adaptive: limit.adaptive.is_some(),
-        shared_strict: limit.is_shared,
+        consistency: Some(consistency_document(limit.consistency)),
+        on_unavailable: Some(on_unavailable_document(limit.on_unavailable)),
+        shadow: Some(limit.shadow),
+        adaptive: limit.adaptive.is_some().then_some(true),
+        shared_strict: limit.is_shared.then_some(true),
         slices: limit.slices.map(slices_document),
         ..LimitDocument::default()
     };
@@ -55,14 +55,18 @@ fn with_algorithm(document: LimitDocument, algorithm: Algorithm) -> LimitDocumen
     match algorithm {
         Algorithm::TokenBucket(pace) => with_pace(document, Written::TokenBucket, pace),
         Algorithm::LeakyBucket(pace) => with_pace(document, Written::LeakyBucket, pace),
-        Algorithm::SlidingWindow(quota) => {
-            with_rate(LimitDocument { algorithm: Written::SlidingWindow, ..document }, quota.units(), quota.window_ns())
-        }
-        Algorithm::FixedWindow(quota, None) => {
-            with_rate(LimitDocument { algorithm: Written::FixedWindow, ..document }, quota.units(), quota.window_ns())
-        }
+        Algorithm::SlidingWindow(quota) => with_rate(
+            LimitDocument { algorithm: Some(Written::SlidingWindow), ..document },
+            quota.units(),
+            quota.window_ns(),
+        ),
+        Algorithm::FixedWindow(quota, None) => with_rate(
+            LimitDocument { algorithm: Some(Written::FixedWindow), ..document },
+            quota.units(),
+            quota.window_ns(),
+        ),
         Algorithm::FixedWindow(quota, Some(calendar)) => LimitDocument {
-            algorithm: Written::FixedWindow,
+            algorithm: Some(Written::FixedWindow),
             rate: Some(quota.units()),
             per: Some(period_of_calendar(calendar.unit)),
             calendar: Some(tollgate_api::Calendar(calendar.zone.map_or(UTC, Zone::name).to_owned())),
@@ -70,13 +74,13 @@ fn with_algorithm(document: LimitDocument, algorithm: Algorithm) -> LimitDocumen
         },
         // The permit lifetime equals the reservation's `ttl`, which is already set.
         Algorithm::Concurrency { permits, .. } => {
-            LimitDocument { algorithm: Written::Concurrency, burst_limit: Some(permits), ..document }
+            LimitDocument { algorithm: Some(Written::Concurrency), burst_limit: Some(permits), ..document }
         }
     }
 }
 
 fn with_pace(document: LimitDocument, algorithm: tollgate_api::Algorithm, pace: Pace) -> LimitDocument {
-    let document = LimitDocument { algorithm, burst_limit: Some(pace.burst()), ..document };
+    let document = LimitDocument { algorithm: Some(algorithm), burst_limit: Some(pace.burst()), ..document };
     with_rate(document, pace.rate(), pace.per_ns())
 }
 

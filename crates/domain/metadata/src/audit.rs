@@ -8,7 +8,7 @@ use bincode::enc::write::SizeWriter;
 use serde::{Deserialize, Serialize};
 use tollgate_adaptive::Mode;
 use tollgate_alerts::Silence;
-use tollgate_auth::Scopes;
+use tollgate_auth::{Scopes, Token};
 use tollgate_limiter::{Correction, Limit, LimitName, Settled};
 use tollgate_llm::CacheScope;
 
@@ -184,8 +184,8 @@ impl AuditEntry {
 pub(crate) enum Before {
     /// The current values of the limits that the change may affect.
     Limits(BTreeMap<LimitName, Option<Box<Limit>>>),
-    /// An event that does not depend on the resulting state.
-    Event(Option<AuditEvent>),
+    /// Events that do not depend on the resulting state.
+    Events(Vec<AuditEvent>),
 }
 
 impl Before {
@@ -193,8 +193,10 @@ impl Before {
         let limits = |names: &mut dyn Iterator<Item = &LimitName>| {
             Self::Limits(names.map(|name| (name.clone(), limit(state, name))).collect())
         };
-        Self::Event(Some(match change {
+        let made = |id: &String, token: &Token| AuditEvent::TokenMade(id.clone(), token.name.clone(), token.scopes);
+        let event = match change {
             Change::PutLimit(limit) => return limits(&mut [&limit.name].into_iter()),
+            Change::PutLimits(list) => return limits(&mut list.iter().map(|limit| &limit.name)),
             Change::DeleteLimit(name) => return limits(&mut [name].into_iter()),
             Change::ApplyFile(node, file) => {
                 let names = file.limits.iter().map(|limit| &limit.name);
@@ -207,15 +209,18 @@ impl Before {
             Change::RemoveNode(node) => AuditEvent::NodeRemoved(*node),
             Change::CancelRemoval(node) => AuditEvent::NodeDrained(*node, false),
             Change::RaiseVersion(_) => AuditEvent::UpgradeFinalized,
-            Change::SetReplication(after) if *after == state.replication() => return Self::Event(None),
+            Change::SetReplication(after) if *after == state.replication() => return Self::Events(Vec::new()),
             Change::SetReplication(after) => {
                 AuditEvent::ReplicationChanged { before: state.replication(), after: *after }
             }
             Change::NoteBackup(taken_ms) => AuditEvent::FullBackup(*taken_ms),
-            Change::Resume(_) => return Self::Event(state.is_paused().then_some(AuditEvent::Resumed)),
+            Change::Resume(_) => return Self::Events(Vec::from_iter(state.is_paused().then_some(AuditEvent::Resumed))),
             Change::NoteCorrection(noted) => AuditEvent::Corrected(noted.clone()),
             Change::SetDraining(node, draining) => AuditEvent::NodeDrained(*node, *draining),
-            Change::AddToken(id, token) => AuditEvent::TokenMade(id.clone(), token.name.clone(), token.scopes),
+            Change::AddToken(id, token) => made(id, token),
+            Change::AddTokens(tokens) => {
+                return Self::Events(tokens.iter().map(|(id, token)| made(id, token)).collect());
+            }
             Change::RevokeToken(id) => {
                 let known = state.tokens().iter().find(|(other, _)| other == id);
                 AuditEvent::TokenRevoked(id.clone(), known.map(|(_, token)| token.name.clone()).unwrap_or_default())
@@ -235,14 +240,15 @@ impl Before {
             | Change::Introduce { .. }
             | Change::Locate { .. }
             | Change::NoteTokenUse(..)
-            | Change::Signed(_) => return Self::Event(None),
-        }))
+            | Change::Signed(_) => return Self::Events(Vec::new()),
+        };
+        Self::Events(vec![event])
     }
 
     /// Returns the audit events, given the state after the change.
     pub(crate) fn events(self, state: &ClusterState) -> Vec<AuditEvent> {
         match self {
-            Self::Event(event) => event.into_iter().collect(),
+            Self::Events(events) => events,
             Self::Limits(limits) => {
                 let events = limits.into_iter().map(|(name, before)| (limit(state, &name), name, before));
                 let changed = events.filter(|(after, _, before)| before != after);

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use tollgate_limiter::Limit;
 
-use crate::limit_files::is_unedited;
+use crate::earlier_defaults::is_unedited;
 
 /// Number of names that an error lists.
 const MAX_NAMED: usize = 3;

@@ -17,6 +17,8 @@ impl ClusterState {
             self.keep_buckets(&mut signed.change);
         } else if let Change::PutLimit(limit) = change {
             keep(limit);
+        } else if let Change::PutLimits(limits) = change {
+            limits.iter_mut().for_each(keep);
         } else if let Change::ApplyFile(node, file) = change {
             for limit in &mut file.limits {
                 // An unedited limit must match its recorded form, or it would undo later changes made through the API.

@@ -7,9 +7,11 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use tollgate_limiter::{Limit, LimitName, Limits, OnUnavailable};
+use tollgate_limiter::{Limit, LimitName, Limits};
 
 use crate::NodeId;
+use crate::earlier_defaults::{is_unedited, with_current_defaults};
+use crate::renames::{inherits_usage, renames, shapes};
 
 /// The limits of a node's configuration.
 #[derive(Clone, Debug, Deserialize, Serialize)]
@@ -45,6 +47,8 @@ struct AppliedFile {
 pub(crate) struct FileChanges {
     pub(crate) removed: Vec<LimitName>,
     pub(crate) put: Vec<Limit>,
+    /// The old and the new name of each removed limit that continues as one of `put`.
+    pub(crate) renamed: Vec<(LimitName, LimitName)>,
 }
 
 impl LimitFiles {
@@ -63,13 +67,20 @@ impl LimitFiles {
         let edited = limits.values().filter(|limit| before.limits.get(&limit.name) != Some(limit));
         let put = edited.filter_map(|limit| {
             let enforced = present(&limit.name);
-            if before.limits.get(&limit.name).is_some_and(|before| is_unedited(before, limit)) {
+            if let Some(recorded) = before.limits.get(&limit.name).filter(|recorded| is_unedited(recorded, limit)) {
                 // A new default is no edit, so it must not undo the changes that were made through the API.
-                return without_local_share(&Limit::clone(enforced?).at_load(1_000));
+                return with_current_defaults(enforced?, recorded, limit);
             }
             enforced.is_none_or(|enforced| !is_first && !is_equivalent(limit, enforced)).then(|| limit.clone())
         });
-        let changes = FileChanges { removed: removed.cloned().collect(), put: put.collect() };
+        let (removed, put): (Vec<_>, Vec<_>) = (removed.cloned().collect(), put.collect());
+        let gone = shapes(removed.iter().map(|name| &before.limits[name]));
+        let new = shapes(put.iter().filter(|limit| present(&limit.name).is_none()));
+        let renamed = renames(gone, new, true).into_iter().filter_map(|(old, new)| {
+            let (old, new) = (&before.limits[old.as_str()], &limits[new.as_str()]);
+            inherits_usage(old, new).then(|| (old.name.clone(), new.name.clone()))
+        });
+        let changes = FileChanges { renamed: renamed.collect(), removed, put };
 
         // Copies of one file have different modification times, so check the age only if a limit would change.
         if !changes.removed.is_empty() || !changes.put.is_empty() {
@@ -134,18 +145,7 @@ impl LimitFiles {
     }
 }
 
-/// Returns a limit that has `on_unavailable: local` with the default instead, and `None` for any other.
-fn without_local_share(limit: &Limit) -> Option<Limit> {
-    (limit.on_unavailable == OnUnavailable::Local)
-        .then(|| Limit { on_unavailable: OnUnavailable::Error, ..limit.clone() })
-}
-
-/// Returns whether a `stored` limit comes from the same text as a `configured` one. It may have an earlier default.
-pub fn is_unedited(stored: &Limit, configured: &Limit) -> bool {
-    stored == configured || without_local_share(stored).as_ref() == Some(configured)
-}
-
-/// True if `enforced` equals `written`, ignoring load scaling and the parameters that a ban preserves.
+/// True if `enforced` equals `written`, ignoring load scaling, its origin and the parameters that a ban preserves.
 pub(crate) fn is_equivalent(written: &Limit, enforced: &Limit) -> bool {
     let unscaled = enforced.clone().at_load(1_000);
     written.clone().in_place_of(&unscaled) == unscaled

@@ -23,6 +23,16 @@ impl<'a> LeaderStep<'a> {
             return None;
         }
 
+        // Only a cluster whose nodes can all read a conversion gives its limits an origin.
+        let is_converted = |spec: &&LimitSpec| {
+            state.algorithm(spec.id).is_some_and(|old| old.needs_conversion_to(&spec.algorithm))
+                && limits.with_id(spec.id).is_some_and(|limit| limit.origin.is_some())
+        };
+        let converted: Vec<_> = specs.iter().filter(is_converted).copied().collect();
+        if !converted.is_empty() {
+            return Some(self.leader.convert(state, stamp, converted));
+        }
+
         let Some(changed) = changed else { return Some(self.leader.reshape(state, stamp, limits.version(), specs)) };
         let removed = changed.into_iter().filter_map(|(id, limit)| limit.is_none().then_some(id)).collect();
         Some(self.leader.amend(state, stamp, limits.version(), specs, removed))

@@ -14,6 +14,11 @@ pub(super) struct Arrivals {
 }
 
 impl Arrivals {
+    /// Creates empty tables with the capacity for these keys.
+    pub(super) fn sized_for(keys: impl Iterator<Item = Key>) -> Self {
+        Self { whole: Table::sized_for(keys), earlier: Table::default() }
+    }
+
     /// Returns the bucket's arrival time, or `None` if it is not in memory.
     pub(super) fn get(&self, pace: Pace, key: Key) -> Option<Ticks> {
         self.whole.get(key).map(|whole| self.exact(pace, key, *whole))
@@ -109,7 +114,7 @@ impl Arrivals {
     /// Rescales all arrival times to the pace `new`, which replaces `old` at `changed`.
     pub(super) fn rescaled(self, old: Pace, changed: ShardTime, new: Pace) -> Self {
         let arrival = |key, whole| old.rescaled(self.exact(old, key, whole), changed, new, Rounding::Up);
-        let mut rescaled = Self { whole: Table::sized_for(self.iter().map(|(key, _)| key)), earlier: Table::default() };
+        let mut rescaled = Self::sized_for(self.iter().map(|(key, _)| key));
         if new.whole_interval_ns().is_none() {
             let fractional = self.iter().filter(|(key, whole)| !Self::is_whole(new, arrival(*key, *whole)));
             rescaled.earlier = Table::sized_for(fractional.map(|(key, _)| key));

@@ -1,8 +1,9 @@
 //! Tracks a limit change between its proposal and its commit.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::limit_usages::LimitUsages;
+use crate::state::Conversion;
 use crate::{BucketId, LimitId, LimitSpec, ShardTime, State};
 
 /// A limit change in flight.
@@ -12,6 +13,8 @@ pub(super) struct LimitChange {
     version: u64,
     /// The limits that are added, removed or given another algorithm.
     pub(super) changed: BTreeSet<LimitId>,
+    /// The changed limits whose usage is converted to another kind of algorithm.
+    pub(super) conversions: BTreeMap<LimitId, Conversion>,
     /// One of the changed limits, used to detect that a change without a new version has been applied.
     witness: Option<LimitSpec>,
     /// The proposal time, at which the new limits take effect.
@@ -23,7 +26,7 @@ impl LimitChange {
     pub(super) fn new(state: &State, version: u64, shapes: &[LimitSpec], removed: &[LimitId], at: ShardTime) -> Self {
         let differing = || shapes.iter().filter(|shape| !state.counts_by(shape));
         let changed = differing().map(|shape| shape.id).chain(removed.iter().copied()).collect();
-        let change = Self { version, changed, witness: differing().next().copied(), at };
+        let change = Self { version, changed, conversions: BTreeMap::new(), witness: differing().next().copied(), at };
         debug_assert!(version >= state.limits_version() && !change.is_applied(state), "{change:?} changes nothing");
         change
     }
@@ -67,10 +70,14 @@ pub(super) fn spent_beyond_horizon(
         let (Some(granted), Some(usage)) = (state.limit(shape.id), limits.get(shape.id)) else { continue };
 
         // Windows have no horizon, because slice grants cover all their usage.
-        let Some(new) = shape.algorithm.pace() else { continue };
-        for (key, before, after) in usage.rescaled_beyond(granted, now, new, state.horizon()) {
-            spent.push(RescaledBucket { bucket: BucketId::new(shape.id, key), before, after });
-        }
+        let paces = granted.algorithm.pace().zip(shape.algorithm.pace());
+        let Some((old, new)) = paces.filter(|(old, new)| new.is_slower_than(*old)) else { continue };
+        let rescaled = usage.beyond_ceilings(granted).map(|(key, before)| RescaledBucket {
+            bucket: BucketId::new(shape.id, key),
+            before,
+            after: old.rescaled_at(before, now, new),
+        });
+        spent.extend(rescaled.filter(|rescaled| rescaled.after > state.horizon()));
     }
 
     spent

@@ -7,9 +7,9 @@ use super::window_usages::{WindowUsages, exact_slices};
 use super::withheld_refunds::Freed;
 use crate::gcra::Rounding;
 use crate::refunds::{Refund, RefundHistory, Refunds};
-use crate::state::LimitState;
+use crate::state::{Conversion, LimitState};
 use crate::window::{WindowRule, WindowUsage};
-use crate::{Algorithm, BucketId, Grants, Key, LimitId, Pace, Receipt, ShardTime};
+use crate::{Algorithm, BucketId, Grants, Key, LimitId, Receipt, ShardTime};
 
 /// The usage of one limit's buckets, with the algorithm that it refers to. An absent bucket counts as having spent all
 /// its grants in [`LimitState`].
@@ -36,9 +36,20 @@ impl LimitUsage {
         }
     }
 
-    /// Converts the usage to the limit's new algorithm.
-    pub(super) fn converted(self, limit: &LimitState) -> Self {
-        // Usage carries over between compatible algorithms. Otherwise the buckets start full.
+    /// Converts the usage between a paced algorithm and a window.
+    pub(super) fn converted(self, limit: &LimitState, conversion: Conversion) -> Self {
+        let new = limit.algorithm;
+        match (self, WindowRule::of(&new)) {
+            (Self::Paced(_, arrivals, _), Some(rule)) => {
+                Self::Windowed(new, WindowUsages::of_arrivals(&arrivals, rule, conversion))
+            }
+            (Self::Windowed(_, usages), None) => Self::Paced(new, usages.arrivals(conversion), Refunds::default()),
+            (usage, _) => usage.rescaled(limit),
+        }
+    }
+
+    /// Adapts the usage to the limit's new algorithm. Unless that is of the same kind, the buckets start full.
+    pub(super) fn rescaled(self, limit: &LimitState) -> Self {
         let new = limit.algorithm;
         match (self, limit.last_change()) {
             (Self::Paced(old, arrivals, refunds), _) if old == new => Self::Paced(new, arrivals, refunds),
@@ -219,20 +230,11 @@ impl LimitUsage {
         }
     }
 
-    /// Returns the buckets whose usage is covered only by the horizon, and would exceed it if the pace changed to `new`
-    /// at `now`. Each comes with its old and new arrival time.
-    pub(super) fn rescaled_beyond(
-        &self,
-        granted: &LimitState,
-        now: ShardTime,
-        new: Pace,
-        horizon: ShardTime,
-    ) -> Vec<(Key, ShardTime, ShardTime)> {
-        let Self::Paced(algorithm, arrivals, _) = self else { return Vec::new() };
-        let Some(old) = algorithm.pace().filter(|old| new.is_slower_than(*old)) else { return Vec::new() };
-        let unknown = arrivals.iter().filter(|(key, before)| granted.ceiling(*key).is_none_or(|known| known < *before));
-        let rescaled = unknown.map(|(key, before)| (key, before, old.rescaled_at(before, now, new)));
-        rescaled.filter(|(_, _, after)| *after > horizon).collect()
+    /// Returns the paced buckets whose usage no ceiling covers, each with its arrival time.
+    pub(super) fn beyond_ceilings(&self, granted: &LimitState) -> impl Iterator<Item = (Key, ShardTime)> {
+        let arrivals = if let Self::Paced(_, arrivals, _) = self { Some(arrivals) } else { None };
+        let all = arrivals.into_iter().flat_map(Arrivals::iter);
+        all.filter(|(key, arrival)| granted.ceiling(*key).is_none_or(|ceiling| ceiling < *arrival))
     }
 
     /// Refunds that receipts may still depend on, each with its generation and bucket.

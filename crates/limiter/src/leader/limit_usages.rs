@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::limit_usage::LimitUsage;
-use crate::state::LimitState;
+use crate::state::{Conversion, LimitState};
 use crate::{LimitId, State};
 
 /// The usage of each limit that a request has used lately. An absent limit has no bucket in memory, so unused limits
@@ -30,9 +30,13 @@ impl LimitUsages {
     }
 
     /// Converts a limit's usage to its algorithm in `state`, or drops it if the limit is gone.
-    pub(super) fn convert(&mut self, state: &State, id: LimitId) {
+    pub(super) fn convert(&mut self, state: &State, id: LimitId, conversion: Option<Conversion>) {
         if let (Some(old), Some(granted)) = (self.0.remove(&id), state.limit(id)) {
-            self.0.insert(id, old.converted(granted));
+            let new = match conversion {
+                Some(conversion) => old.converted(granted, conversion),
+                None => old.rescaled(granted),
+            };
+            self.0.insert(id, new);
         }
     }
 

@@ -4,11 +4,12 @@
 //!
 //! - No allowance is open when a change is proposed.
 //! - Usage that a slower pace stretches beyond the horizon gets a ceiling, in the change or in an earlier entry.
+//! - So does all usage of a paced limit that becomes a window.
 
 use super::Leader;
 use super::limit_change::{LimitChange, RescaledBucket, spent_beyond_horizon};
 use crate::window::WindowRule;
-use crate::{Command, Grants, LimitId, LimitSpec, Stamp, State};
+use crate::{BucketId, Command, Grants, LimitId, LimitSpec, Stamp, State};
 
 /// Maximum number of bucket ceilings in a limit change. The rest go in earlier log entries.
 const MAX_RESHAPE_BUCKETS: usize = 65_536;
@@ -42,14 +43,7 @@ impl Leader {
         mut shapes: Vec<LimitSpec>,
         removed: Vec<LimitId>,
     ) -> Command {
-        assert!(!self.close_allowances(), "cannot change limits while an allowance is open");
-        self.limit_change = Some(LimitChange::new(state, version, &shapes, &removed, stamp.at));
-
-        // Replicas do not look up calendars: their time zone databases may differ.
-        for shape in &mut shapes {
-            shape.home = WindowRule::of(&shape.algorithm).map(|rule| rule.slice(stamp.at));
-        }
-
+        self.begin_change(LimitChange::new(state, version, &shapes, &removed, stamp.at), &mut shapes, stamp);
         let leadership = self.leadership;
 
         // Buckets spent beyond the horizon need their own ceilings, which may not fit in one command.
@@ -62,5 +56,38 @@ impl Leader {
 
         let ceilings = spent.into_iter().map(|RescaledBucket { bucket, after, .. }| (bucket, after)).collect();
         Command::Amend { leadership, stamp, version, shapes, removed, ceilings }
+    }
+
+    /// Returns the command that carries the usage of limits over to algorithms that
+    /// [need a conversion](crate::Algorithm::needs_conversion_to). Commit it as described for [`Leader::reshape`], and
+    /// before that change, which would reset these limits.
+    pub fn convert(&mut self, state: &State, stamp: Stamp, mut shapes: Vec<LimitSpec>) -> Command {
+        let mut change = LimitChange::new(state, state.limits_version(), &shapes, &[], stamp.at);
+        let mut ceilings = Vec::new();
+        for shape in &shapes {
+            let Some(granted) = state.limit(shape.id) else { continue };
+            change.conversions.extend(granted.conversion(shape, stamp.at).map(|conversion| (shape.id, conversion)));
+            let spent = self.limits.get(shape.id).into_iter().flat_map(|usage| usage.beyond_ceilings(granted));
+            let counting = spent.filter(|(_, arrival)| *arrival > stamp.at);
+            ceilings.extend(counting.map(|(key, arrival)| (BucketId::new(shape.id, key), arrival)));
+        }
+        self.begin_change(change, &mut shapes, stamp);
+
+        let leadership = self.leadership;
+        if ceilings.len() > MAX_RESHAPE_BUCKETS {
+            ceilings.truncate(MAX_RESHAPE_BUCKETS);
+            return Command::Grant { leadership, stamp, grants: Grants { ceilings, ..Grants::default() } };
+        }
+        Command::Convert { leadership, stamp, shapes, ceilings }
+    }
+
+    fn begin_change(&mut self, change: LimitChange, shapes: &mut [LimitSpec], stamp: Stamp) {
+        assert!(!self.close_allowances(), "cannot change limits while an allowance is open");
+        self.limit_change = Some(change);
+
+        // Replicas do not look up calendars: their time zone databases may differ.
+        for shape in shapes {
+            shape.home = WindowRule::of(&shape.algorithm).map(|rule| rule.slice(stamp.at));
+        }
     }
 }

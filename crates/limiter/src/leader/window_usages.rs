@@ -1,7 +1,8 @@
 //! Stores the usage of one window limit's buckets.
 
+use super::arrivals::Arrivals;
 use super::window_ends::WindowEnds;
-use crate::state::LimitState;
+use crate::state::{Conversion, LimitState};
 use crate::window::{SliceGrant, WindowRule, WindowUsage};
 use crate::{Key, ShardTime, Table};
 
@@ -124,6 +125,31 @@ impl WindowUsages {
             }
         }
         rehomed
+    }
+
+    /// Converts the usage of paced buckets.
+    pub(super) fn of_arrivals(arrivals: &Arrivals, rule: WindowRule, conversion: Conversion) -> Self {
+        let mut full = Table::sized_for(arrivals.iter().map(|(key, _)| key));
+        for (key, arrival) in arrivals.iter() {
+            let mut used = WindowUsage::default();
+            let units = conversion.units(conversion.pace.ticks(arrival));
+            if units > 0 {
+                used.spend(rule, units, conversion.at);
+            }
+            full.insert(key, used);
+        }
+        Self { full, ends: WindowEnds::default() }
+    }
+
+    /// Converts the usage to that of paced buckets. The replicated state describes the others exactly.
+    pub(super) fn arrivals(&self, conversion: Conversion) -> Arrivals {
+        let keys = || self.keys().chain(self.ended_keys(conversion.at));
+        let mut arrivals = Arrivals::sized_for(keys());
+        for key in keys() {
+            let units = self.unexpired(key, conversion.at).map_or(0, |used| used.units());
+            arrivals.set(conversion.pace, key, conversion.pace.ticks(conversion.pace.at(conversion.arrival(units))));
+        }
+        arrivals
     }
 
     /// Estimate of the bytes that the buckets take outside their tables.

@@ -81,6 +81,18 @@ pub enum Command {
         /// The counters' new values.
         writes: CounterWrites,
     },
+    /// Turns paced limits into windows, or windows into paced limits, and carries their usage over. The change of the
+    /// limits that needs it follows. Created by [`crate::Leader::convert`].
+    Convert {
+        /// The proposing leadership. The command is ignored if it has ended.
+        leadership: u64,
+        /// When it was proposed.
+        stamp: Stamp,
+        /// The limits with their new algorithms.
+        shapes: Vec<LimitSpec>,
+        /// Ceilings under the old pace, for the buckets whose usage only the horizon covers. A window has no horizon.
+        ceilings: Vec<(BucketId, ShardTime)>,
+    },
 }
 
 impl Command {
@@ -105,6 +117,7 @@ impl fmt::Display for Command {
             Self::Amend { version, shapes, removed, .. } => {
                 write!(formatter, "{} limits changed and {} removed in version {version}", shapes.len(), removed.len())
             }
+            Self::Convert { shapes, .. } => write!(formatter, "{} limits converted", shapes.len()),
             Self::HandOver { .. } => formatter.write_str("handover"),
             Self::Grant { stamp, grants, .. } | Self::Count { stamp, grants, .. } => {
                 // Omit the empty categories.

@@ -1,6 +1,7 @@
 //! The replicated state of one limit in one shard: its algorithm and the grants of its buckets.
 
 mod allowance;
+mod conversion;
 mod inline_horizon;
 
 use serde::{Deserialize, Serialize};
@@ -12,6 +13,7 @@ use crate::window::{Slice, SliceGrant, SliceGrants, WindowRule};
 use crate::{Algorithm, Key, PermitId, Planted, ShardTime, Table};
 
 pub(crate) use self::allowance::Allowance;
+pub(crate) use self::conversion::Conversion;
 pub(crate) use self::inline_horizon::CEILING_RETENTION_NS;
 
 /// Maximum number of limit changes that a receipt survives. Older receipts are non-refundable.
@@ -86,12 +88,7 @@ impl LimitState {
             self.changes.len(),
             self.generation
         );
-        debug_assert!(self.is_compatible_with(&self.algorithm), "grants do not match algorithm {:?}", self.algorithm);
-    }
-
-    /// Returns whether the grants can carry over to `algorithm`: both are paced, both use windows, or both use permits.
-    pub(super) fn is_compatible_with(&self, algorithm: &Algorithm) -> bool {
-        self.granted.is_compatible_with(algorithm)
+        debug_assert!(self.granted.is_compatible_with(&self.algorithm), "grants do not match {:?}", self.algorithm);
     }
 
     /// Returns whether buckets still count an earlier leader's `horizon` as spent.
@@ -240,6 +237,12 @@ impl LimitState {
         slices.iter().any(|slice| rule.is_some_and(|rule| rule.grant_counts_until(slice.end) > now))
     }
 
+    /// The granted units that still count in a window.
+    fn live_units(&self, slices: &[SliceGrant], now: ShardTime) -> u64 {
+        let live = slices.iter().filter(|slice| self.is_any_live(std::slice::from_ref(*slice), now));
+        live.fold(0, |units, slice| units.saturating_add(slice.units))
+    }
+
     /// Number of buckets that hold a grant.
     pub(crate) fn buckets(&self) -> usize {
         self.granted.len()
@@ -285,17 +288,10 @@ impl LimitState {
             Granted::Ceilings(_) => {
                 let Some(pace) = self.algorithm.pace() else { return 0 };
                 let covered = self.ceiling(key).and(self.inline_horizon()).unwrap_or(ShardTime::MIN);
-                let span = (pace.ticks(self.start(key).max(covered)) - pace.ticks(now)).max(0);
-                let units = pace.units(span);
-                units + u64::from(pace.span(units) < span)
+                pace.units_rounded_up(pace.ticks(self.start(key).max(covered)) - pace.ticks(now))
             }
             Granted::Slices(_) => {
-                let counts = |slice: &&SliceGrant| self.is_any_live(std::slice::from_ref(*slice), now);
-                self.slices(key)
-                    .iter()
-                    .chain(self.slices(Key::ALLOWANCE))
-                    .filter(counts)
-                    .fold(0, |units, slice| units.saturating_add(slice.units))
+                self.live_units(self.slices(key), now).saturating_add(self.live_units(self.slices(Key::ALLOWANCE), now))
             }
             Granted::Permits(_) => outstanding_units(self.permits(key), now),
         }
@@ -327,7 +323,8 @@ impl LimitState {
         }
     }
 
-    /// Changes the algorithm. Spent units carry over between compatible algorithms. Otherwise the buckets start full.
+    /// Changes the algorithm. Spent units carry over between compatible algorithms. Otherwise the buckets start full,
+    /// unless [`LimitState::convert`] came first.
     pub(super) fn change(&mut self, shape: &LimitSpec, now: ShardTime) {
         let new = shape.algorithm;
         if self.algorithm == new {
@@ -440,6 +437,7 @@ impl Granted {
         }
     }
 
+    /// Returns whether the grants can carry over to `algorithm`: both are paced, both use windows, or both use permits.
     fn is_compatible_with(&self, algorithm: &Algorithm) -> bool {
         std::mem::discriminant(self) == std::mem::discriminant(&Self::none(algorithm))
     }

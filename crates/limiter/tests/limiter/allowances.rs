@@ -10,7 +10,7 @@ use crate::shard::{Shard, at, charge, decoded, encoded, one_unit};
 const SECOND: i64 = 1_000_000_000;
 const YEAR: i64 = 365 * 86_400 * SECOND;
 
-fn limits(units: u64, per_ns: i64) -> [Limit; 3] {
+pub(crate) fn limits(units: u64, per_ns: i64) -> [Limit; 3] {
     let (pace, quota) = (Pace::new(units, per_ns, units).expect("a pace"), Quota::new(units, per_ns).expect("a quota"));
     [Algorithm::TokenBucket(pace), Algorithm::SlidingWindow(quota), Algorithm::FixedWindow(quota, None)]
         .map(|algorithm| Limit::new(LimitName::new("quota").expect("a name"), algorithm))
@@ -34,7 +34,7 @@ fn load(shard: &mut Shard, limit: &Limit) -> bool {
 }
 
 /// A busy shard in which user 1 has spent three uncommitted units.
-fn busy(limit: &Limit) -> Shard {
+pub(crate) fn busy(limit: &Limit) -> Shard {
     let mut shard = Shard::of(limit.algorithm, at(SECOND));
     assert!(load(&mut shard, limit), "{limit:?}");
     assert_eq!(shard.decide(AcquireInput { cost: 3, ..one_unit(key(1)) }).1, 0);
@@ -42,7 +42,7 @@ fn busy(limit: &Limit) -> Shard {
 }
 
 /// What user 1 and an unknown user have left, once the horizon has passed.
-fn remaining(shard: &mut Shard) -> [u64; 2] {
+pub(crate) fn remaining(shard: &mut Shard) -> [u64; 2] {
     shard.now = shard.now.plus(3 * SECOND);
     [1, 2].map(|user| shard.peek(key(user)).remaining)
 }

@@ -196,7 +196,8 @@ fn a_change_waits_while_it_would_prolong_a_recovery() {
         ("to a faster pace", pace(2_000, SECOND), 999, true),
         ("once the recovery is over", slow, 1_000, false),
         ("no change", fast, 0, false),
-        ("to another way to count, which begins afresh", window, 0, false),
+        ("to a window", window, 0, true),
+        ("to permits, which begin afresh", Algorithm::Concurrency { permits: 1, ttl_ns: 1 }, 0, false),
     ];
     for (claim, new, ms, expected) in cases {
         let mut shard = Shard::of(fast, at(0));

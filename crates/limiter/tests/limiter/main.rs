@@ -5,6 +5,7 @@ mod allowances;
 mod budgets;
 mod changes;
 mod cluster;
+mod conversions;
 mod counters;
 mod credits;
 mod extremes;

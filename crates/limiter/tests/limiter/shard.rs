@@ -115,6 +115,20 @@ impl Shard {
         assert!(self.leader.sync_with(&self.state));
     }
 
+    /// Converts limit 0 to an algorithm of the other kind. Returns the number of entries.
+    pub(crate) fn convert(&mut self, algorithm: Algorithm) -> usize {
+        let (shape, before) = (LimitSpec::new(LimitId(0), algorithm), self.log.len());
+        while self.leader.close_allowances() {
+            self.commit();
+        }
+        while !self.state.counts_by(&shape) {
+            let command = self.leader.convert(&self.state, self.stamp(), vec![shape]);
+            self.apply(&command);
+            assert!(self.leader.sync_with(&self.state));
+        }
+        self.log.len() - before
+    }
+
     /// Commits what is due; `false` when nothing is.
     pub(crate) fn commit(&mut self) -> bool {
         let Some(command) = self.leader.proposal(&self.state, self.stamp()) else { return false };

@@ -1,6 +1,6 @@
 //! Keeps a missing, cut-off or foreign configuration from changing the cluster's limits, providers and routes.
 
-mod renames;
+mod version;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -13,7 +13,9 @@ use tollgate_limiter::{Limit, MAX_LIMITS};
 use tollgate_node::file_review::{Entry, Outline, Section};
 use tollgate_node::{AppliedConfig, FileReview, Node};
 
-use self::renames::{Shapes, Version};
+use tollgate_node::renames::{self, Shapes};
+
+use self::version::Version;
 use crate::error::ServeError;
 use crate::provisioning;
 

@@ -27,3 +27,4 @@ pub(crate) mod search;
 pub(crate) mod settle;
 pub(crate) mod size_bounds;
 pub(crate) mod stats;
+pub(crate) mod usage_losses;

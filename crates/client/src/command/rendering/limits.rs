@@ -29,7 +29,7 @@ fn document_row(limit: &LimitDocument) -> [String; 7] {
         limit.name.clone(),
         or_nothing(printable(&pairs(&limit.matches))),
         or_nothing(limit.by.join(" ")),
-        algorithm(limit.algorithm).to_owned(),
+        algorithm(limit.effective_algorithm()).to_owned(),
         or_nothing(rate(limit)),
         or_nothing(limit.burst_limit.map(|units| units.to_string()).unwrap_or_default()),
         or_nothing(printable(&notes(limit).join(", "))),
@@ -68,7 +68,7 @@ fn notes(limit: &LimitDocument) -> Vec<String> {
     let [except, replaces] = relations(limit);
     let prefix = limit.prefix.as_ref().map(|prefix| format!("prefix {prefix}"));
     let unit = limit.unit.as_ref().map(|unit| format!("counts {unit}"));
-    let on_unavailable = match limit.on_unavailable {
+    let on_unavailable = match limit.on_unavailable.unwrap_or_default() {
         OnUnavailable::Error => None,
         OnUnavailable::Local => Some("local share when unavailable"),
         OnUnavailable::Deny => Some("deny when unavailable"),
@@ -79,8 +79,8 @@ fn notes(limit: &LimitDocument) -> Vec<String> {
     let flags = [
         (limit.scope == Some(tollgate_api::LimitScope::Region)).then_some("per region"),
         limit.slices.map(|_| "slices"),
-        limit.shadow.then_some("shadow"),
-        (limit.consistency == Consistency::Eventual).then_some("eventual"),
+        (limit.shadow == Some(true)).then_some("shadow"),
+        (limit.consistency == Some(Consistency::Eventual)).then_some("eventual"),
         limit.calendar.as_ref().map(|_| "calendar"),
         on_unavailable,
     ];
@@ -106,7 +106,7 @@ pub(crate) fn allowance(limit: &LimitDocument) -> String {
     let period =
         limit.per.filter(|_| limit.requests_per_minute.is_none()).map_or("1m".to_owned(), |per| per.to_string());
     let burst = limit.burst_limit.unwrap_or(units);
-    let text = match limit.algorithm {
+    let text = match limit.effective_algorithm() {
         _ if units == 0 => "denies every request that it matches".to_owned(),
         Algorithm::TokenBucket => format!("allows {units}{unit} per {period} {sharing}, in bursts of up to {burst}"),
         Algorithm::LeakyBucket => {
@@ -117,7 +117,11 @@ pub(crate) fn allowance(limit: &LimitDocument) -> String {
         Algorithm::Concurrency => format!("allows {units}{unit} at a time {sharing}"),
     };
     let text = relations(limit).into_iter().flatten().fold(text, |text, clause| text + "; " + &shortened(clause));
-    if limit.shadow { format!("is a shadow limit that denies nothing; enforced, it {text}") } else { text }
+    if limit.shadow == Some(true) {
+        format!("is a shadow limit that denies nothing; enforced, it {text}")
+    } else {
+        text
+    }
 }
 
 fn units(limit: &LimitDocument) -> u64 {

@@ -101,8 +101,15 @@ frozen_enum! {
         LiveChange::Provider(change) => Change::Provider(Frozen::down(change)?),
         LiveChange::Signed(signed) => Change::Signed(Frozen::down(signed)?),
         LiveChange::RaiseVersion(PREVIOUS_VERSION) => Change::ShareGroups,
+        LiveChange::PutLimits(limits) => Change::PutLimit(Frozen::down(only(limits)?)?),
+        LiveChange::AddTokens(tokens) => only(tokens).map(|(id, token)| Change::AddToken(id, Box::new(token)))?,
         LiveChange::RaiseVersion(_) => return None,
     }
+}
+
+/// Version 20 has no lists.
+fn only<T>(list: Vec<T>) -> Option<T> {
+    <[T; 1]>::try_from(list).ok().map(|[item]| item)
 }
 
 #[derive(Deserialize, Serialize)]

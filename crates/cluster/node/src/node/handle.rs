@@ -11,6 +11,7 @@ mod first_file;
 mod guard;
 mod joining;
 mod limit_admin;
+mod lists;
 mod membership;
 mod pause;
 mod providers;

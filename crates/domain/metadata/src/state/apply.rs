@@ -53,6 +53,7 @@ impl ClusterState {
     fn change(&mut self, change: &Change) -> Applied {
         match change {
             Change::PutLimit(limit) => self.put(limit),
+            Change::PutLimits(limits) => self.put_all(limits),
             // Every node applies the entry, so no arm may fail. Each reports its outcome as a value.
             Change::DeleteLimit(name) if self.limits.remove(name) => Applied::Done,
             Change::DeleteLimit(_) => Applied::UnknownLimit,
@@ -81,7 +82,8 @@ impl ClusterState {
             Change::UseJoinToken(used) if self.join_tokens.redeem(used) => Applied::Done,
             Change::UseJoinToken(_) => Applied::TokenSpent,
             Change::AddToken(id, token) if self.tokens.add(id, Token::clone(token)) => Applied::Created,
-            Change::AddToken(..) => Applied::TooManyTokens,
+            Change::AddTokens(tokens) if self.tokens.add_all(tokens) => Applied::Created,
+            Change::AddToken(..) | Change::AddTokens(_) => Applied::TooManyTokens,
             Change::RevokeToken(id) if self.tokens.revoke(id) => Applied::Done,
             Change::RevokeToken(_) => Applied::UnknownToken,
             Change::NoteReset(_) | Change::NoteCorrection(_) | Change::NoteJoinToken(_) => Applied::Done,

@@ -102,6 +102,10 @@ pub enum Change {
     NoteCorrection(Box<BucketCorrection>),
     /// Ends the pause of a restored cluster at this Unix millisecond.
     Resume(i64),
+    /// Creates or replaces all of these limits in order, or none.
+    PutLimits(Vec<Limit>),
+    /// Adds all of these API tokens with their ids, or none.
+    AddTokens(Vec<(String, Token)>),
 }
 
 impl Change {
@@ -118,11 +122,10 @@ impl Change {
     pub fn affects_decisions(&self) -> bool {
         match self {
             Self::Provider(ProviderChange::Invalidate(_)) => !Planted::OldAnswersLinger.is_made(),
-            Self::PutLimit(_) | Self::DeleteLimit(_) | Self::ApplyFile(..) | Self::Provider(_) | Self::Resume(_) => {
-                true
-            }
+            Self::PutLimit(_) | Self::PutLimits(_) | Self::DeleteLimit(_) | Self::ApplyFile(..) => true,
+            Self::Provider(_) | Self::Resume(_) => true,
             Self::Signed(signed) => signed.change.affects_decisions(),
-            Self::AddToken(..) | Self::RevokeToken(_) => !Planted::RevokedTokensLinger.is_made(),
+            Self::AddToken(..) | Self::AddTokens(_) | Self::RevokeToken(_) => !Planted::RevokedTokensLinger.is_made(),
             // Adaptive limits follow the mode and the load.
             Self::Guard(GuardEntry::Ruled { .. } | GuardEntry::Chosen { .. } | GuardEntry::Load(_)) => true,
             Self::Introduce { .. }
@@ -207,6 +210,7 @@ impl fmt::Display for Change {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::PutLimit(limit) => write!(f, "put limit {}", limit.name),
+            Self::PutLimits(limits) => write!(f, "put {} limits", limits.len()),
             Self::DeleteLimit(name) => write!(f, "delete limit {name}"),
             Self::ApplyFile(node, file) => write!(f, "apply the {} limits of node {node}'s file", file.limits.len()),
             Self::Introduce { node, .. } => write!(f, "introduce node {node}"),
@@ -226,6 +230,7 @@ impl fmt::Display for Change {
             Self::Guard(_) => f.write_str("change the mode or a circuit breaker"),
             Self::UseJoinToken(_) => f.write_str("redeem a join token"),
             Self::AddToken(id, _) => write!(f, "add token {id}"),
+            Self::AddTokens(tokens) => write!(f, "add {} tokens", tokens.len()),
             Self::RevokeToken(id) => write!(f, "revoke token {id}"),
             Self::NoteJoinToken(token) => write!(f, "record creation of join token {token:032x}"),
             Self::NoteReset(bucket) => write!(f, "record bucket reset for limit {}", bucket.limit),

@@ -4,8 +4,10 @@ use tollgate_limiter::{Limit, LimitName, MAX_LIMITS};
 
 use super::{Applied, Change, ClusterState};
 use crate::NodeId;
+use crate::change::checked;
 use crate::guard::GuardEntry;
 use crate::limit_files::{LimitFile, is_equivalent};
+use crate::version::PREVIOUS_VERSION;
 
 impl ClusterState {
     pub(super) fn put(&mut self, limit: &Limit) -> Applied {
@@ -18,8 +20,9 @@ impl ClusterState {
         match self.limits.get(limit.name.as_str()) {
             // An identical limit leaves the version unchanged, so nodes need not reload the limits.
             Some((_, present)) if **present == limit.clone().in_place_of(present) => return Applied::Done,
-            Some(_) => {
-                self.limits.put(limit.clone());
+            Some((_, present)) => {
+                let limit = if self.keeps_origins() { limit.clone().with_origin_in(present) } else { limit.clone() };
+                self.limits.put(limit);
                 return Applied::Done;
             }
             None => {}
@@ -34,8 +37,26 @@ impl ClusterState {
         Applied::Created
     }
 
+    /// Puts all limits in order, or none of them.
+    pub(super) fn put_all(&mut self, limits: &[Limit]) -> Applied {
+        let before = self.limits.clone();
+        let rejection = limits.iter().map(|limit| self.put(limit)).find(|applied| checked(*applied).is_err());
+        if rejection.is_some() {
+            self.limits = before;
+        }
+        rejection.unwrap_or(Applied::Done)
+    }
+
+    /// The previous version cannot store an origin, and its log entries must keep their effect.
+    fn keeps_origins(&self) -> bool {
+        self.cluster_version() > PREVIOUS_VERSION
+    }
+
     pub(super) fn apply_file(&mut self, node: NodeId, file: &LimitFile) -> Applied {
         let Some(changes) = self.files.apply(node, file, &self.limits) else { return Applied::Superseded };
+        if self.keeps_origins() {
+            changes.renamed.iter().for_each(|(old, new)| self.limits.rename(old, new));
+        }
         for name in &changes.removed {
             self.limits.remove(name);
         }
@@ -72,6 +93,7 @@ impl ClusterState {
         match change {
             Change::Signed(signed) => self.reshapes(&signed.change),
             Change::PutLimit(limit) => differs(limit),
+            Change::PutLimits(limits) => limits.iter().any(differs),
             Change::ApplyFile(_, file) => file.limits.iter().any(differs),
             Change::Provider(change) => change.limits().iter().any(differs),
             Change::Guard(GuardEntry::Ruled { .. } | GuardEntry::Chosen { .. } | GuardEntry::Load(_)) => {
@@ -93,6 +115,7 @@ impl ClusterState {
             | Change::EndSilence(..)
             | Change::UseJoinToken(_)
             | Change::AddToken(..)
+            | Change::AddTokens(_)
             | Change::RevokeToken(_)
             | Change::NoteTokenUse(..)
             | Change::NoteReset(_)
@@ -115,7 +138,7 @@ impl ClusterState {
     }
 
     /// Returns a limit of a node's last applied configuration file.
-    pub(crate) fn in_file(&self, node: NodeId, name: &LimitName) -> Option<&Limit> {
+    pub fn in_file(&self, node: NodeId, name: &LimitName) -> Option<&Limit> {
         self.files.recorded(node, name)
     }
 

@@ -371,3 +371,67 @@ fn no_change_completes_a_cycle_of_replacements() {
     assert_eq!(state.apply(&file(1, &closing)), Applied::ReplacementCycle);
     assert_eq!(bursts(&state), [("a".to_owned(), 2), ("b".to_owned(), 2)]);
 }
+
+fn id_of(state: &ClusterState, name: &str) -> Option<tollgate_limiter::LimitId> {
+    state.limits().get(name).map(|(id, _)| id)
+}
+
+#[test]
+fn a_renamed_limit_keeps_its_id_unless_it_matches_other_requests() {
+    let on = |name, burst, endpoints: &[&str]| {
+        let any_of = endpoints.iter().map(|endpoint| tollgate_limiter::Pattern::new(*endpoint)).collect();
+        let selectors = vec![tollgate_limiter::Selector { label: "endpoint".to_owned(), any_of }];
+        Limit { selectors, ..limit(name, burst) }
+    };
+    for (after, is_kept) in [
+        (on("b", 1, &["search"]), true),
+        (on("b", 2, &["search"]), true),
+        (on("b", 1, &["search", "find"]), true),
+        (on("b", 1, &["s*"]), true),
+        (on("b", 1, &["export"]), false),
+    ] {
+        let mut state = founded([1, 2]);
+        for node in [1, 2] {
+            state.apply(&file(node, &[on("a", 1, &["search"])]));
+        }
+        let id = id_of(&state, "a");
+        for node in [1, 2] {
+            state.apply(&file(node, std::slice::from_ref(&after)));
+            assert_eq!((id_of(&state, "a"), id_of(&state, "b") == id), (None, is_kept), "{after:?}");
+            assert!(state.enforces_file(node, &after.name));
+        }
+    }
+}
+
+#[test]
+fn a_file_gets_the_new_defaults_unless_the_api_has_changed_its_limit() {
+    const DAY_NS: i64 = 86_400_000_000_000;
+    let daily = |name, rate| Limit {
+        algorithm: Algorithm::TokenBucket(Pace::new(rate, DAY_NS, rate).expect("a legal pace")),
+        on_unavailable: tollgate_limiter::OnUnavailable::Local,
+        ..limit(name, 1)
+    };
+    let window = Algorithm::SlidingWindow(tollgate_limiter::Quota::new(5, DAY_NS).expect("a legal quota"));
+    let mut state = founded([1]);
+    state.apply(&file(1, &[daily("a", 5), daily("b", 5)]));
+    state.apply(&put(daily("b", 9)));
+    state.apply(&file(1, &["a", "b"].map(|name| Limit { algorithm: window, ..limit(name, 1) })));
+    let algorithms: Vec<_> = state.limits().iter().map(|(_, limit)| limit.algorithm).collect();
+    assert_eq!(algorithms, [window, daily("b", 9).algorithm]);
+}
+
+#[test]
+fn a_list_of_limits_applies_wholly_or_not_at_all() {
+    let replacing = |name, other: &str| Limit { replaces: vec![limit(other, 1).name], ..limit(name, 2) };
+    let mut state = founded([1]);
+    assert_eq!(state.apply(&new(Change::PutLimits(vec![limit("a", 1), replacing("b", "a")]))), Applied::Done);
+    let (before, version) = (bursts(&state), state.version());
+
+    let full = (0..MAX_LIMITS).map(|number| limit(&format!("l{number}"), 1)).collect();
+    for (list, expected) in
+        [(vec![limit("c", 1), replacing("a", "b")], Applied::ReplacementCycle), (full, Applied::TooManyLimits)]
+    {
+        assert_eq!(state.apply(&new(Change::PutLimits(list))), expected);
+        assert_eq!((bursts(&state), state.version()), (before.clone(), version));
+    }
+}

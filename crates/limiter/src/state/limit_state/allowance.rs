@@ -82,6 +82,6 @@ impl LimitState {
     }
 }
 
-fn owner(leadership: u64) -> ShardTime {
+pub(super) fn owner(leadership: u64) -> ShardTime {
     ShardTime::from_nanos(leadership.cast_signed())
 }

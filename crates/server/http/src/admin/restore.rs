@@ -1,7 +1,7 @@
 //! Handler for `POST /v1/restore`, which restores definitions from a backup.
 //!
-//! A restore is a series of ordinary changes, each committed and audited like the equivalent API request. It does not
-//! restore buckets or Raft state.
+//! A restore is a series of ordinary changes, each audited like the equivalent API request. The limits are one change,
+//! and so are the tokens. It does not restore buckets or Raft state.
 
 mod input;
 mod reissue;
@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::extract::State;
-use axum::http::StatusCode;
+use axum::http::{HeaderMap, StatusCode};
 use tollgate_api::{BackupProvider, FieldError, Problem, RestoreAnswer, Secret};
 use tollgate_api_service::{ApiService, ProviderSecrets, SecretError};
 use tollgate_auth::ENDED_SESSION;
@@ -26,6 +26,7 @@ use self::reissue::NewToken;
 use super::backup;
 use crate::body::Raw;
 use crate::limits::size_bounds;
+use crate::limits::usage_losses::UsageGuard;
 use crate::llm::provider_changes::refused;
 use crate::parameters::Parameters;
 use crate::respond::{ProblemResponse, bad_field, change_problem, problem};
@@ -38,17 +39,18 @@ use crate::respond::{ProblemResponse, bad_field, change_problem, problem};
 /// The body may also be the response of `GET /v1/limits`, `/v1/providers`, `/v1/routes`, `/v1/tokens` or
 /// `/v1/sizing/bounds`.
 ///
-/// The whole backup is validated before the first change. It is safe to retry an interrupted restore.
+/// The whole backup is validated before the first change, and its limits take effect together. It is safe to retry an interrupted restore.
 #[cfg_attr(test, utoipa::path(
     post, path = "/v1/restore", request_body = tollgate_api::Backup,
     params(
         ("replace" = Option<bool>, Query, description = "Also replace definitions that differ from the backup"),
         ("reissue_revoked" = Option<bool>, Query, description = "Also reissue tokens that this cluster has revoked"),
+        ("Tollgate-Keep-Usage" = Option<bool>, Header, description = "As for `PUT /v1/limits/{name}`"),
     ),
     responses(
         (status = 200, description = "The backup was restored", body = RestoreAnswer),
         (status = 400, description = "The backup is invalid, or this node cannot decrypt one of its keys; nothing was changed"),
-        (status = 409, description = "The restore would exceed the maximum number of limits, providers or tokens"),
+        (status = 409, description = "The restore would exceed the maximum number of limits, providers or tokens, or reset usage that must be kept"),
         (status = 413, description = "The request body is too large"),
         (status = 422, description = "A provider's API key could not be stored"),
         (status = 503, description = "A change could not be committed"),
@@ -57,6 +59,7 @@ use crate::respond::{ProblemResponse, bad_field, change_problem, problem};
 pub(crate) async fn post(
     State(api_service): State<Arc<ApiService>>,
     parameters: Parameters,
+    headers: HeaderMap,
     Raw(body): Raw,
 ) -> Result<axum::Json<RestoreAnswer>, ProblemResponse> {
     let [replace, reissue_revoked] = parameters.only(["replace", "reissue_revoked"])?;
@@ -88,6 +91,10 @@ pub(crate) async fn post(
         return Err(change_problem(&ChangeError::TooManyProviders).into());
     }
 
+    let guard = UsageGuard::of(&headers)?;
+    for (index, limit) in limits.iter().enumerate().filter(|_| replaces) {
+        guard.check(api_service.node(), limit, &format!("limits[{index}]"))?;
+    }
     let limits = without_cycles(limits, &present.limits, replaces)?;
 
     let mut restore = Restore { api_service: &api_service, present, replaces, answer: RestoreAnswer::default() };
@@ -201,7 +208,7 @@ impl Restore<'_> {
             let is_equal = present.map(|(_, present)| document_from_limit(present) == document_from_limit(limit));
             self.writes(format!("limit {}", limit.name), is_equal)
         });
-        self.api_service.node().limit_admin().put_all(limits).await.map_err(|error| change_problem(&error))?;
+        self.api_service.node().limit_admin().put_all(&limits).await.map_err(|error| change_problem(&error))?;
         self.api_service.telemetry().know(&self.api_service.node().limits());
         Ok(())
     }

@@ -10,12 +10,13 @@ use axum::response::{IntoResponse, Response};
 use tollgate_api::{FieldError, LimitDocument, LimitList, Problem};
 use tollgate_api_service::{ApiService, Permissions};
 use tollgate_config::{document_from_limit, limit_from_document};
-use tollgate_limit_spec::{check_meaning, check_replaces, doubts};
-use tollgate_limiter::{Limit, LimitName, Limits};
-use tollgate_node::ChangeError;
+use tollgate_limit_spec::{check_meaning, check_replaces, completed_edit, doubts};
+use tollgate_limiter::{Algorithm, Limit, LimitName, Limits};
+use tollgate_node::{ChangeError, Node};
 
 use super::preconditions::{conditionally, entity_tag};
 use super::search::listed;
+use super::usage_losses::{UsageGuard, usage_loss};
 use crate::body::Json;
 use crate::parameters::{Name, Parameters};
 use crate::respond::{ProblemResponse, bad_field, change_problem, not_found};
@@ -68,45 +69,48 @@ fn unknown(name: &str) -> ProblemResponse {
     not_found(format!("limit {name:?} not found"))
 }
 
-/// The meaning of a document that omits all of `prefix`, `match` and `by`.
-#[derive(Clone, Copy, PartialEq)]
-pub(super) enum OmittedScope {
-    /// An existing limit keeps them, and its exceptions and replacements. Otherwise, changing only a tier's rate would
-    /// put all requests in one bucket.
-    Keep,
-    /// The limit has none.
-    Remove,
+/// How a document is read for a limit that exists.
+#[derive(Clone, Copy)]
+pub(super) struct Reading {
+    /// True if the document is a whole definition, even without `prefix`, `match` and `by`.
+    is_whole: bool,
+    /// False while the shards cannot convert a token bucket's usage to a window.
+    is_finalized: bool,
 }
 
-impl OmittedScope {
+impl Reading {
     /// Parses the query parameter `replace`.
-    pub(super) fn parse(replace: Option<&str>) -> Result<Self, ProblemResponse> {
-        match replace {
-            None | Some("false") => Ok(Self::Keep),
-            Some("true") => Ok(Self::Remove),
-            Some(_) => Err(bad_field("replace", "must be true or false")),
+    pub(super) fn of(node: &Node, parameters: Parameters) -> Result<Self, ProblemResponse> {
+        let [replace] = parameters.only(["replace"])?;
+        let is_whole = replace.map_or(Ok(false), |text| text.parse());
+        let is_whole = is_whole.map_err(|_| bad_field("replace", "must be true or false"))?;
+        Ok(Self { is_whole, is_finalized: node.is_finalized() })
+    }
+
+    /// Converts the edit of a limit.
+    fn edit(self, mut document: LimitDocument, present: &Limit) -> Result<Limit, FieldError> {
+        if !self.is_finalized && matches!(present.algorithm, Algorithm::TokenBucket(_)) {
+            document.algorithm.get_or_insert(tollgate_api::Algorithm::TokenBucket);
         }
+        if self.is_whole {
+            return limit_from_document(&document);
+        }
+        limit_from_document(&completed_edit(document.clone(), present)).map_err(|mut error| {
+            if limit_from_document(&document).is_ok() {
+                error.problem += "; the limit keeps the fields that you omit, unless you replace it";
+            }
+            error
+        })
     }
 }
 
 /// Returns the limit that saving `document` would add to `limits`.
-pub(super) fn resolve(limits: &Limits, mut document: LimitDocument, scope: OmittedScope) -> Result<Limit, FieldError> {
+pub(super) fn resolve(limits: &Limits, document: LimitDocument, reading: Reading) -> Result<Limit, FieldError> {
     let present = limits.get(&document.name).map(|(_, present)| &**present);
-    let is_omitted = document.prefix.is_none() && document.matches.is_empty() && document.by.is_empty();
-    if is_omitted
-        && scope == OmittedScope::Keep
-        && let Some(present) = present
-    {
-        let LimitDocument { prefix, matches, except, replaces, by, scope, .. } = document_from_limit(present);
-        document.scope = document.scope.or(scope);
-
-        // For a limit without the three fields, the document is a whole definition.
-        if prefix.is_some() || !matches.is_empty() || !by.is_empty() {
-            (document.except, document.replaces) = (document.except.or(except), document.replaces.or(replaces));
-        }
-        (document.prefix, document.matches, document.by) = (prefix, matches, by);
-    }
-    let limit = limit_from_document(&document)?;
+    let limit = match present {
+        Some(present) => reading.edit(document, present)?,
+        None => limit_from_document(&document)?,
+    };
     check_meaning(&limit, present)?;
 
     // The name of a limit that has been deleted since must not prevent an edit, least of all a ban.
@@ -119,12 +123,12 @@ pub(super) fn resolve(limits: &Limits, mut document: LimitDocument, scope: Omitt
     Ok(limit)
 }
 
-/// Returns a header for each doubt about a limit. Characters outside ASCII are escaped.
-fn warnings(limit: &Limit) -> HeaderMap {
-    let mut headers = HeaderMap::new();
-    for doubt in doubts(limit).into_iter().take(MAX_WARNINGS) {
+/// Returns a header for a loss of usage, and for each doubt about a limit. Characters outside ASCII are escaped.
+fn warnings(node: &Node, limit: &Limit) -> HeaderMap {
+    let (mut headers, loss) = (HeaderMap::new(), usage_loss(node, limit).map(|loss| loss.to_string()));
+    for warning in loss.into_iter().chain(doubts(limit).iter().map(ToString::to_string)).take(MAX_WARNINGS) {
         let escaped = |one: char| if one.is_ascii() { one.to_string() } else { one.escape_unicode().to_string() };
-        if let Ok(value) = HeaderValue::try_from(doubt.to_string().chars().map(escaped).collect::<String>()) {
+        if let Ok(value) = HeaderValue::try_from(warning.chars().map(escaped).collect::<String>()) {
             headers.append(WARNING_HEADER, value);
         }
     }
@@ -159,16 +163,16 @@ pub(crate) async fn check(
     parameters: Parameters,
     Json(document): Json<LimitDocument>,
 ) -> Result<axum::Json<LimitDocument>, ProblemResponse> {
-    let scope = OmittedScope::parse(parameters.only(["replace"])?[0].as_deref())?;
-    let limit = resolve(&api_service.node().limits(), named(document, &name)?, scope).map_err(Problem::from)?;
+    let reading = Reading::of(api_service.node(), parameters)?;
+    let limit = resolve(&api_service.node().limits(), named(document, &name)?, reading).map_err(Problem::from)?;
     Ok(axum::Json(document_from_limit(&limit)))
 }
 
 /// Creates or replaces a limit.
 ///
 /// The limit is persisted and applies from the next decision. If the body omits all of `prefix`, `match` and `by`, an
-/// existing limit keeps them, and with them an omitted `except`, `replaces` or `scope`. A `Tollgate-Warning` header names
-/// each part of the limit that may not mean what it looks like.
+/// existing limit keeps every field that the body omits. A `Tollgate-Warning` header reports a change that has reset the
+/// usage, and each part of the limit that may not mean what it looks like.
 ///
 /// `If-Match` with the limit's `ETag` rejects an edit of an outdated definition, and `If-None-Match: *` only creates.
 /// Of several simultaneous edits of one definition, only the first succeeds.
@@ -176,14 +180,15 @@ pub(crate) async fn check(
     put, path = "/v1/limits/{name}",
     params(
         ("name" = String, Path, description = "Name of the limit"),
-        ("replace" = Option<bool>, Query, description = "Whether to remove `prefix`, `match` and `by` if the body omits all three"),
+        ("replace" = Option<bool>, Query, description = "Whether to keep nothing of an existing limit's definition"),
+        ("Tollgate-Keep-Usage" = Option<bool>, Header, description = "Whether to reject a change that would reset the usage"),
     ),
     request_body = LimitDocument,
     responses(
         (status = 200, description = "The limit was replaced", body = LimitDocument),
         (status = 201, description = "The limit was created", body = LimitDocument),
         (status = 400, description = "The limit is invalid"),
-        (status = 409, description = "The maximum number of limits is reached, or a simultaneous change would complete a cycle of `replaces`"),
+        (status = 409, description = "The change would reset usage that must be kept, exceed the maximum number of limits, or complete a cycle of `replaces`"),
         (status = 412, description = "`If-Match` or `If-None-Match` does not hold"),
         (status = 413, description = "The request body is too large"),
         (status = 503, description = "The change could not be committed"),
@@ -196,10 +201,10 @@ pub(crate) async fn put(
     headers: HeaderMap,
     Json(document): Json<LimitDocument>,
 ) -> Result<Response, ProblemResponse> {
-    let [replace] = parameters.only(["replace"])?;
-    let (scope, document) = (OmittedScope::parse(replace.as_deref())?, named(document, &name)?);
-    let limit = resolve(&api_service.node().limits(), document, scope).map_err(Problem::from)?;
-    let mut document = document_from_limit(&limit);
+    let (reading, document) = (Reading::of(api_service.node(), parameters)?, named(document, &name)?);
+    let limit = resolve(&api_service.node().limits(), document, reading).map_err(Problem::from)?;
+    UsageGuard::of(&headers)?.check(api_service.node(), &limit, "")?;
+    let (mut document, warnings) = (document_from_limit(&limit), warnings(api_service.node(), &limit));
     let put = |condition| api_service.node().limit_admin().put_if(limit.clone(), condition);
     let created =
         conditionally(api_service.node(), &limit.name, &headers, put).await?.map_err(|error| change_problem(&error))?;
@@ -217,7 +222,7 @@ pub(crate) async fn put(
     // Register the limit's metric series before its first request.
     api_service.telemetry().know_one(&limit);
     let status = if created { StatusCode::CREATED } else { StatusCode::OK };
-    Ok((status, [(ETAG, tag)], warnings(&limit), axum::Json(document)).into_response())
+    Ok((status, [(ETAG, tag)], warnings, axum::Json(document)).into_response())
 }
 
 /// Deletes a limit and its buckets.

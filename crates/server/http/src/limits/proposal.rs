@@ -6,7 +6,7 @@ use tollgate_api::{FieldError, LimitDocument};
 use tollgate_config::limit_from_document;
 use tollgate_limiter::{Limit, LimitName, Limits, MAX_LIMITS};
 
-use super::definitions::{OmittedScope, resolve};
+use super::definitions::{Reading, resolve};
 
 /// A change to several limits.
 pub(super) struct Proposal {
@@ -21,7 +21,7 @@ impl Proposal {
     pub(super) fn new(
         present: &Limits,
         documents: Vec<LimitDocument>,
-        scope: OmittedScope,
+        reading: Reading,
         place: fn(usize) -> String,
     ) -> Result<Self, FieldError> {
         if documents.len() > MAX_LIMITS {
@@ -43,7 +43,7 @@ impl Proposal {
                 limits.remove(&name);
             }
             present.get(&document.name).into_iter().for_each(|(_, own)| limits.put(Limit::clone(own)));
-            let limit = resolve(&limits, document, scope).map_err(|error| error.within(place(index)))?;
+            let limit = resolve(&limits, document, reading).map_err(|error| error.within(place(index)))?;
             limits.put(limit.clone());
             proposed.push(limit);
         }

@@ -14,9 +14,10 @@ use tollgate_telemetry::recorder::{RETENTION_S, Record};
 
 use super::activity::recording;
 use super::background::Background;
-use super::definitions::OmittedScope;
+use super::definitions::Reading;
 use super::proposal::Proposal;
 use super::recent_traffic;
+use super::usage_losses::usage_loss;
 use crate::body::Raw;
 use crate::forward_auth::limit_warnings::ForwardAuthCheck;
 use crate::parameters::Parameters;
@@ -46,10 +47,10 @@ pub(crate) async fn post(
     parameters: Parameters,
     Raw(body): Raw,
 ) -> Result<Json<ReplayAnswer>, ProblemResponse> {
-    let scope = OmittedScope::parse(parameters.only(["replace"])?[0].as_deref())?;
+    let reading = Reading::of(api_service.node(), parameters)?;
     Ok(Json(
         REPLAYS
-            .run(move |is_overdue| replay(&api_service, &permissions, &check.endpoint, &body, scope, is_overdue))
+            .run(move |is_overdue| replay(&api_service, &permissions, &check.endpoint, &body, reading, is_overdue))
             .await?,
     ))
 }
@@ -59,14 +60,14 @@ fn replay(
     permissions: &Permissions,
     proxy_endpoint: &str,
     body: &[u8],
-    scope: OmittedScope,
+    reading: Reading,
     is_overdue: &dyn Fn() -> bool,
 ) -> Result<ReplayAnswer, Problem> {
     let ReplayRequest { limit, other_limits, seconds, log } = parse_json(body)?;
     let (limits, documents) = (api_service.node().limits(), [limit].into_iter().chain(other_limits).collect());
     let place =
         |index: usize| index.checked_sub(1).map_or("limit".to_owned(), |index| format!("other_limits[{index}]"));
-    let Proposal { proposed, .. } = Proposal::new(&limits, documents, scope, place)?;
+    let Proposal { proposed, .. } = Proposal::new(&limits, documents, reading, place)?;
     let what_if = WhatIf::new(&limits, &proposed, is_overdue).map_err(|error| error.within(place(0)))?;
 
     let mut answer = match (log, seconds) {
@@ -82,6 +83,9 @@ fn replay(
         (Some(_), Some(_)) => return Err(FieldError::new("seconds", "cannot be combined with `log`").into()),
         (None, Some(_)) => return Err(FieldError::new("seconds", format!("must be 1 to {RETENTION_S}")).into()),
     };
+
+    let losses = proposed.iter().filter_map(|limit| usage_loss(api_service.node(), limit));
+    answer.notes.splice(..0, losses.map(|loss| format!("{loss}, so `tollgate limits put` needs --force.")));
 
     // Proposing to key a limit by a secret must not reveal it.
     for key in &mut answer.keys {

@@ -11,7 +11,7 @@ use tollgate_review::{Review, review};
 
 use super::activity::recording;
 use super::background::Background;
-use super::definitions::OmittedScope;
+use super::definitions::Reading;
 use super::proposal::Proposal;
 use super::recent_traffic;
 use crate::body::Raw;
@@ -43,8 +43,10 @@ pub(crate) async fn post(
     parameters: Parameters,
     Raw(body): Raw,
 ) -> Result<Json<ReviewAnswer>, ProblemResponse> {
-    let scope = OmittedScope::parse(parameters.only(["replace"])?[0].as_deref())?;
-    Ok(Json(REVIEWS.run(move |is_overdue| answer(&api_service, &permissions, &check, &body, scope, is_overdue)).await?))
+    let reading = Reading::of(api_service.node(), parameters)?;
+    Ok(Json(
+        REVIEWS.run(move |is_overdue| answer(&api_service, &permissions, &check, &body, reading, is_overdue)).await?,
+    ))
 }
 
 fn answer(
@@ -52,12 +54,12 @@ fn answer(
     permissions: &Permissions,
     check: &ForwardAuthCheck,
     body: &[u8],
-    scope: OmittedScope,
+    reading: Reading,
     is_overdue: &dyn Fn() -> bool,
 ) -> Result<ReviewAnswer, Problem> {
     let ReviewRequest { limits: documents } = parse_json(body)?;
     let Proposal { proposed, limits } =
-        Proposal::new(&api_service.node().limits(), documents, scope, |index| format!("limits[{index}]"))?;
+        Proposal::new(&api_service.node().limits(), documents, reading, |index| format!("limits[{index}]"))?;
 
     let recorded = recent_traffic::read(&recording(api_service, permissions));
     let is_read = recorded.is_some();

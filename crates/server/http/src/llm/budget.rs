@@ -158,7 +158,7 @@ impl Holder {
             per: document.per.map(|per| per.to_string()).or(document.requests_per_minute.map(|_| "1m".to_owned())),
             limit: capacity,
             refill: (document.rate.or(document.requests_per_minute))
-                .filter(|rate| *rate > 0 && document.algorithm == tollgate_api::Algorithm::TokenBucket),
+                .filter(|rate| *rate > 0 && document.algorithm == Some(tollgate_api::Algorithm::TokenBucket)),
             limit_usd: in_dollars(limit, capacity),
             ..KeyLimit::default()
         }

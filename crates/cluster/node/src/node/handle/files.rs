@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use futures::future::join_all;
 use tollgate_limiter::Limit;
 use tollgate_metadata::change::ChangeError;
+use tollgate_metadata::earlier_defaults::with_earlier_algorithm;
 use tollgate_metadata::limit_files::LimitFile;
 use tollgate_metadata::state::Change;
 use tollgate_peers::messaging::wire::Request;
@@ -57,9 +58,21 @@ impl Node {
     pub async fn apply_file(&self, file: LimitFile) -> Result<(), ChangeError> {
         let mut provisional = self.file.provisional.lock().await;
         let is_provisional = !self.is_finalized();
-        self.commit_file(file.clone()).await?;
+        self.commit_file(if is_provisional { self.with_earlier_algorithms(file.clone()) } else { file.clone() })
+            .await?;
         *provisional = is_provisional.then_some(file);
         Ok(())
+    }
+
+    /// Keeps the file's token buckets until the shards can convert their usage to windows.
+    fn with_earlier_algorithms(&self, LimitFile { limits, modified_ms }: LimitFile) -> LimitFile {
+        self.meta.state().read(|state| {
+            let earlier = |limit: Limit| match state.in_file(self.me, &limit.name) {
+                Some(recorded) => with_earlier_algorithm(limit, recorded),
+                None => limit,
+            };
+            LimitFile { limits: limits.into_iter().map(earlier).collect(), modified_ms }
+        })
     }
 
     /// Applies the last file again, if that was applied before the cluster version rose. Returns `false` if this must

@@ -7,7 +7,8 @@ use std::io;
 
 use tollgate_limiter::Limit;
 use tollgate_metadata::change::{ChangeError, ChangeFailure};
-use tollgate_metadata::limit_files::{LimitFile, is_unedited};
+use tollgate_metadata::earlier_defaults::is_unedited;
+use tollgate_metadata::limit_files::LimitFile;
 
 use super::Node;
 use crate::IgnoredLimits;

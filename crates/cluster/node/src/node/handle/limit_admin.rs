@@ -37,13 +37,13 @@ impl LimitAdmin<'_> {
         Ok(self.node.changes.change_if(Change::PutLimit(limit), condition).await? == Applied::Created)
     }
 
-    /// Puts the limits in order.
+    /// Puts the limits in order, as one change if they [fit into one](Node::in_changes).
     ///
     /// # Errors
-    /// As [`LimitAdmin::put`]. The limits before a failed one stay.
-    pub async fn put_all(self, limits: Vec<Limit>) -> Result<(), ChangeError> {
-        for limit in limits {
-            self.node.changes.change(Change::PutLimit(limit)).await?;
+    /// As [`LimitAdmin::put`].
+    pub async fn put_all(self, limits: &[Limit]) -> Result<(), ChangeError> {
+        for part in self.node.in_changes(limits) {
+            self.node.changes.change(Change::PutLimits(part.to_vec())).await?;
         }
         Ok(())
     }

@@ -49,6 +49,14 @@ impl TokenAdmin<'_> {
         self.node.changes.change(Change::AddToken(id, Box::new(token))).await.map(drop)
     }
 
+    /// Adds all of these tokens, or none. They must [fit into one change](Node::in_changes).
+    ///
+    /// # Errors
+    /// As [`TokenAdmin::add`].
+    pub async fn add_all(self, tokens: Vec<(String, tollgate_auth::Token)>) -> Result<(), ChangeError> {
+        self.node.changes.change(Change::AddTokens(tokens)).await.map(drop)
+    }
+
     /// Revokes a token. On return, every connected node rejects it. A partitioned node keeps using its last known
     /// tokens, as it does its limits.
     ///

@@ -16,7 +16,7 @@ const DEFAULTS = {
   name: "",
   prefix: "",
   unit: "",
-  algorithm: "token_bucket",
+  algorithm: "",
   rate: "",
   per: "",
   burst_limit: "",
@@ -96,16 +96,15 @@ export function toLimit(values, base) {
   return limit;
 }
 
-/** @param {string} algorithm */
-const family = (algorithm) => algorithm.split("_").at(-1);
-
 /** Lists the side effects of replacing one validated definition with another. @param {any} before @param {any} after */
 export function sideEffects(before, after) {
   const keyOf = (/** @type {any} */ { by = [] }) => [...by].sort().join();
+  const hasPermits = (/** @type {any} */ { algorithm }) => algorithm === "concurrency";
   const restored = (before.replaces ?? []).filter((/** @type {string} */ name) => !after.replaces?.includes(name));
   return [
-    family(before.algorithm) !== family(after.algorithm) && "This change of algorithm resets all usage. ",
-    keyOf(before) !== keyOf(after) && "Counting by other labels selects different buckets. ",
+    hasPermits(before) !== hasPermits(after) && "This change of algorithm resets all usage. ",
+    keyOf(before) !== keyOf(after) && "Counting by other labels resets all usage. ",
+    before.unit !== after.unit && "Counting another unit resets all usage. ",
     before.scope !== after.scope && "Usage does not carry over between global and regional buckets. ",
     before.match && !after.match && "Without conditions, the limit applies to every request. ",
     before.except && !after.except && "Without exceptions, no matching request is exempt. ",

@@ -21,6 +21,7 @@ import {
   toJson,
   toast,
   update,
+  withCode,
 } from "../../kit.js";
 import { totalBan } from "../limits/bans.js";
 import { readLimit, saveCommand, saveLimit, whyReadOnly } from "../limits/changes.js";
@@ -221,18 +222,32 @@ async function submit(limit, stored, status) {
 }
 
 /** @param {any} limit @param {Stored | undefined} stored @param {HTMLElement} status */
-async function save(limit, stored, status) {
+async function save(limit, stored, status, isForced = false) {
   const { name } = limit;
   try {
-    await saveLimit(limit, stored?.version);
+    await saveLimit(limit, stored?.version, isForced);
   } catch (error) {
-    if (/** @type {any} */ (error).status !== 412) throw error;
+    const problem = /** @type {any} */ (error);
+    if (problem.status === 409 && problem.field) return confirmReset(limit, stored, status, problem.message);
+    if (problem.status !== 412) throw error;
     if (!stored) throw new FieldError("name", NAME_TAKEN);
     const reload = link("limit", { name, edit: 1 }, "Discard this draft and load the current version");
     return update(status, notice("bad", "Not saved: the limit changed after you opened it", reload));
   }
   toast(stored ? "Limit saved" : "Limit created");
   if (status.isConnected) navigate(href("limit", { name, saved: 1 }));
+}
+
+/** @param {any} limit @param {Stored | undefined} stored @param {HTMLElement} status @param {string} reason */
+function confirmReset(limit, stored, status, reason) {
+  actionDialog({
+    title: "Reset the usage?",
+    text: withCode(`In ${reason.replace(/^(\w+):/, "`$1`,")}. Every caller starts with a full bucket.`),
+    submit: "Save and reset",
+    danger: true,
+    command: () => saveCommand(limit, true, true),
+    run: () => save(limit, stored, status, true),
+  });
 }
 
 /** @param {any} limit @param {Stored | undefined} stored @param {(limit: any) => void} apply */

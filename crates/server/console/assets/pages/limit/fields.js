@@ -6,6 +6,7 @@ import { FALLBACKS } from "./draft.js";
 import { exceptionsField } from "./exceptions-field.js";
 
 const ALGORITHMS = [
+  ["", "Automatic"],
   ["token_bucket", "Token bucket: a steady rate with bursts"],
   ["sliding_window", "Sliding window: a hard quota in any period"],
   ["fixed_window", "Fixed window: a quota that resets"],
@@ -68,7 +69,7 @@ export const limitFields = (isNew) => [
     name: "algorithm",
     label: "Algorithm",
     options: ALGORITHMS,
-    hint: "A token bucket admits its burst on top of its rate. For a hard quota, choose Sliding window.",
+    hint: "Automatic is a sliding window for a period of a minute or more without a burst, and otherwise a token bucket.",
   }),
   rateField(),
   textField({
@@ -92,7 +93,7 @@ export const limitFields = (isNew) => [
     name: "burst_limit",
     label: "Burst",
     placeholder: "Same as the rate",
-    when: (values) => values.algorithm.endsWith("bucket"),
+    when: (values) => !values.algorithm || values.algorithm.endsWith("bucket"),
   }),
   textField({
     name: "calendar",

@@ -10,11 +10,14 @@ export async function readLimit(name) {
   return { limit: data, version: headers.get("ETag")?.replace(/^W\//, "") ?? "*" };
 }
 
-/** Replaces a version of a limit, or creates the limit. @param {any} limit @param {string} [version] */
-export const saveLimit = (limit, version) =>
+/**
+ * Replaces a version of a limit, or creates the limit. Unless it is forced, a change that resets the usage gets 409.
+ * @param {any} limit @param {string} [version]
+ */
+export const saveLimit = (limit, version, isForced = false) =>
   api.put(route`/v1/limits/${limit.name}`, limit, {
     params: { replace: true },
-    headers: version ? { "If-Match": version } : { "If-None-Match": "*" },
+    headers: version ? { "If-Match": version, "Tollgate-Keep-Usage": String(!isForced) } : { "If-None-Match": "*" },
   });
 
 /** Formats JSON with spaces, so that it wraps between fields. @param {any} limit */
@@ -23,8 +26,9 @@ const oneLine = (limit) => toJson(limit, 1).replace(/,\n */g, ", ").replace(/\n 
 /** Pipes a limit into a command. Unlike `printf`, some shells' `echo` alters backslashes. @param {any} limit @param {string} target */
 export const piped = (limit, target) => `printf %s ${quote(oneLine(limit))} \\\n  | ${target}`;
 
-/** Without `--replace`, `limits put` keeps the stored scope if the new definition has none. @param {any} limit @param {boolean} [exists] */
-export const saveCommand = (limit, exists) => piped(limit, command("limits", "put", "-", exists && "--replace"));
+/** Without `--replace`, `limits put` can keep the fields that the definition omits. @param {any} limit @param {boolean} [exists] */
+export const saveCommand = (limit, exists, isForced = false) =>
+  piped(limit, command("limits", "put", "-", exists && "--replace", isForced && "--force"));
 
 /** @param {{replaces?: string[]}} limit @param {string} effect */
 const onReplaced = ({ replaces = [] }, effect) =>

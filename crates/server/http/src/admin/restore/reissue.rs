@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use tollgate_api::{FieldError, Problem, RestoreAnswer, TokenAnswer, TokenRequest, TokenScope};
 use tollgate_api_service::ApiService;
-use tollgate_auth::{Credential, MAX_TOKENS, Scope, Token};
+use tollgate_auth::{Credential, Scope, Token};
 use tollgate_node::{ChangeError, Node};
 
 use crate::admin::backup::CLOSED_ID;
@@ -17,6 +17,7 @@ use crate::respond::change_problem;
 const NO_ADMIN: &str = "admin access: the cluster requires tokens, and has no valid admin token; to create one, run `tollgate tokens create --name admin --scope admin --url unix:<data directory>/admin.sock` on a node's machine";
 
 /// A token of a backup, with a new secret.
+#[derive(Clone)]
 pub(super) struct NewToken {
     id: String,
     credential: String,
@@ -39,20 +40,31 @@ impl NewToken {
         Ok(Self { id, credential, token })
     }
 
-    /// Returns `false` if a concurrent restore added the token first.
-    async fn add(&self, node: &Node) -> Result<bool, Problem> {
-        match node.token_admin().add(self.id.clone(), self.token.clone()).await {
-            Ok(()) => Ok(true),
-            Err(ChangeError::TooManyTokens) if node.tokens().has(&self.id) || node.tokens().entries() < MAX_TOKENS => {
-                Ok(false)
-            }
-            Err(error) => Err(change_problem(&error)),
-        }
-    }
-
     fn skipped(&self, reason: &str) -> String {
         format!("token {} ({}): {reason}", self.token.name, self.id)
     }
+}
+
+/// Adds the tokens, and returns those that no concurrent restore has added first.
+async fn add(node: &Node, mut wanted: Vec<NewToken>) -> Result<Vec<NewToken>, Problem> {
+    let entries: Vec<_> = wanted.iter().map(|new| (new.id.clone(), new.token.clone())).collect();
+    let (mut taken, revoked_before) = (BTreeSet::new(), node.token_admin().revocations().ids);
+    for mut part in node.in_changes(&entries).into_iter().map(<[_]>::to_vec) {
+        while !part.is_empty()
+            && let Err(error) = node.token_admin().add_all(part.clone()).await
+        {
+            // A token that has caused the rejection may have been revoked since.
+            let (revoked, before) = (node.token_admin().revocations().ids, part.len());
+            let is_revoked = |id: &String| revoked.contains(id) && !revoked_before.contains(id);
+            let exists = |(id, _): &mut (String, Token)| node.tokens().has(id) || is_revoked(id);
+            taken.extend(part.extract_if(.., exists).map(|(id, _)| id));
+            if error != ChangeError::TooManyTokens || part.len() == before {
+                return Err(change_problem(&error));
+            }
+        }
+    }
+    wanted.retain(|new| !taken.contains(&new.id));
+    Ok(wanted)
 }
 
 /// Issues the tokens that the cluster lacks, and records them in `answer`.
@@ -78,16 +90,17 @@ pub(super) async fn issue(
 
     // Restore admin tokens last: the first one disables anonymous access, which would block a retry.
     wanted.sort_by_key(|new| new.token.scopes.allow(Scope::Admin));
-    let (before, mut added) = (node.token_admin().revocations(), Vec::new());
+    let (before, mut allowed) = (node.token_admin().revocations(), Vec::new());
     for new in wanted {
         if !includes_revoked && before.ids.contains(&new.id) {
             answer.skipped.push(new.skipped("it was revoked"));
         } else if !includes_revoked && !before.is_complete {
             answer.skipped.push(new.skipped("it may have been revoked before the oldest entry of the audit log"));
-        } else if new.add(node).await? {
-            added.push(new);
+        } else {
+            allowed.push(new);
         }
     }
+    let added = add(node, allowed).await?;
 
     // Another restore may have issued a token that was then revoked before this one added it.
     let after = node.token_admin().revocations();
@@ -105,7 +118,7 @@ pub(super) async fn issue(
     if let Some(admin) = expired.iter().find(|new| new.token.scopes.allow(Scope::Admin))
         && !node.tokens().is_closed()
     {
-        admin.add(node).await?;
+        add(node, vec![admin.clone()]).await?;
     }
     answer.skipped.extend(expired.iter().filter(|new| new.id != CLOSED_ID).map(|new| new.skipped("it has expired")));
     let has_admin = answer.tokens.iter().any(|token| token.scopes.contains(&TokenScope::Admin))

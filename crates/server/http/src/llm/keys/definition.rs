@@ -93,7 +93,7 @@ impl<'a> Key<'a> {
                 let invalid = |problem: &str| FieldError::new(field, format!("{text:?}: {problem}"));
                 let (period, mut document) = budget(text).map_err(invalid)?;
                 document.by.extend((owner == "user-").then(|| USER_LABEL.to_owned()));
-                let document = LimitDocument { on_unavailable, ..document };
+                let document = LimitDocument { on_unavailable: Some(on_unavailable), ..document };
                 let limit =
                     self.limit(&format!("{owner}{period}"), document, limits).map_err(|error| invalid(&error))?;
                 if wanted.iter().any(|other| other.name == limit.name) {
@@ -116,11 +116,12 @@ impl<'a> Key<'a> {
         Ok(wanted)
     }
 
-    /// Completes a limit. An existing one keeps the time zone, fallback, exceptions and replacements that an operator gave it.
+    /// Completes a limit. An existing one keeps its algorithm, time zone, fallback, exceptions and replacements.
     fn limit(self, kind: &str, mut document: LimitDocument, limits: &Limits) -> Result<Limit, String> {
         let (name, label, value) = self.identify(kind);
         if let Some(present) = self.existing(kind, limits).as_deref().map(document_from_limit) {
             document.calendar = document.calendar.map(|utc| present.calendar.unwrap_or(utc));
+            document.algorithm = document.algorithm.or(present.algorithm);
             document.on_unavailable = present.on_unavailable;
             (document.except, document.replaces) = (present.except, present.replaces);
         } else if limits.get(&name).is_some() {
@@ -156,7 +157,7 @@ fn budget(text: &str) -> Result<(&'static str, LimitDocument), &'static str> {
     };
     let document = LimitDocument {
         unit: Some(COST_UNIT.to_owned()),
-        algorithm: Algorithm::FixedWindow,
+        algorithm: Some(Algorithm::FixedWindow),
         rate,
         per: Some(Period::new(1, unit)),
         calendar: Some(Calendar("utc".to_owned())),
