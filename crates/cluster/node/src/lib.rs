@@ -63,6 +63,7 @@ pub use tollgate_metadata::audit::{AuditEntry, AuditEvent, Author, BucketCorrect
 pub use tollgate_metadata::change::{ChangeError, ChangeFailure};
 pub use tollgate_metadata::condition::Unchanged;
 pub use tollgate_metadata::disk_fault::DiskFault;
+pub use tollgate_metadata::file_review;
 pub use tollgate_metadata::guard::{
     BreakerRecord, Guard, GuardChange, GuardEntry, GuardSubject, MAX_BREAKERS, ModeChoice, ModeRecord,
 };
@@ -74,7 +75,6 @@ pub use tollgate_metadata::size_overrides::{MAX_BOUNDED_LANES, SizeBounds};
 pub use tollgate_metadata::state::{Duty, MAX_LIMITS, MAX_NODES};
 pub use tollgate_metadata::survival::Survival;
 pub use tollgate_metadata::version::{CLUSTER_VERSION, Obstacle, TooOld};
-pub use tollgate_metadata::{file_review, renames};
 pub use tollgate_migration::offline::is_unmigrated_cluster;
 pub use tollgate_migration::{provider_json, route_json};
 pub use tollgate_peers::census::OutdatedData;

@@ -1,6 +1,6 @@
 //! Keeps a missing, cut-off or foreign configuration from changing the cluster's limits, providers and routes.
 
-mod version;
+mod renames;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -13,9 +13,7 @@ use tollgate_limiter::{Limit, MAX_LIMITS};
 use tollgate_node::file_review::{Entry, Outline, Section};
 use tollgate_node::{AppliedConfig, FileReview, Node};
 
-use tollgate_node::renames::{self, Shapes};
-
-use self::version::Version;
+use self::renames::{Shapes, Version};
 use crate::error::ServeError;
 use crate::provisioning;
 
