@@ -21,3 +21,16 @@ async fn only_one_of_several_simultaneous_edits_succeeds() {
         condition = ("if-match", won[0].headers()["etag"].to_str().expect("a tag").to_owned());
     }
 }
+
+#[tokio::test]
+async fn simultaneous_edits_of_different_fields_all_take_effect() {
+    let cluster = Cluster::of(&patient_places(3)).await;
+    cluster.put_limit(1, "a", json!({"by": "user", "rate": "1000/min"})).await;
+    for round in 1..=5 {
+        let edits = [json!({"rate": 1_000 + round}), json!({"max_debt": round}), json!({"max_loss": round})];
+        join_all((1..).zip(edits).map(|(node, edit)| cluster.put_limit(node, "a", edit))).await;
+        let limit = cluster.get(1, "/v1/limits/a").await.body;
+        let fields = ["requests_per_minute", "max_debt", "max_loss"].map(|field| limit[field].as_u64());
+        assert_eq!(fields, [1_000 + round, round, round].map(Some));
+    }
+}

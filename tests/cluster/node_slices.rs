@@ -239,7 +239,7 @@ async fn without_a_quorum_a_node_stops_using_its_slices() {
 #[tokio::test]
 async fn doctor_suggests_slices_until_they_are_set() {
     let cluster = start(&patient_places(3)).await;
-    cluster.put_limit(1, "total", json!({"rate": 1_000_000, "per": "1h"})).await;
+    cluster.put_limit(1, "total?replace=true", json!({"rate": 1_000_000, "per": "1h"})).await;
     let requests: Vec<_> =
         (0..500).map(|user| json!({"endpoint": "pair", "labels": {"user": user.to_string()}})).collect();
     let is_suggested = async || {

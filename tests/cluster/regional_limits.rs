@@ -216,7 +216,7 @@ async fn a_node_in_another_region_decides_from_slices_and_returns_the_rest() {
     warm_up(&cluster, node).await;
     let lower = json!({"algorithm": "sliding_window", "rate": 3, "per": "30d", "slices": {}, "on_unavailable": "deny"});
     cluster.put_limit(1, "sliced", lower).await;
-    assert_eq!(admitted(&cluster, node, "s", 10).await, 3);
+    assert_eq!(admitted(&cluster, node, "s", 10).await, 0, "the usage is above the new limit");
 }
 
 #[tokio::test]

@@ -16,7 +16,7 @@ use tollgate_test_support::http::{SendChecked, client};
 use tollgate_test_support::provider::Provider;
 use tollgate_test_support::wait::until;
 
-use crate::fixture::{Fixture, replaced};
+use crate::fixture::{Fixture, replaced, with_recorded_algorithm};
 use crate::metrics::{self, METRICS};
 use crate::shape;
 use crate::surface::{assert_compatible, assert_reported};
@@ -128,7 +128,9 @@ impl Session {
         };
         let method: Method = request.method.parse().expect("the method is valid");
         let call = self.client.request(method, format!("{}{}", self.cluster.urls()[0], fill(&request.path)));
-        let call = call.header(CONTENT_TYPE, &request.content_type).body(fill(&request.body));
+        let limit = serde_json::from_str(&request.body).ok().filter(|_| request.path.starts_with("/v1/limits/"));
+        let body = limit.map_or_else(|| fill(&request.body), |limit| with_recorded_algorithm(limit).to_string());
+        let call = call.header(CONTENT_TYPE, &request.content_type).body(body);
         let response = call.send_checked().await.expect("the node responds");
 
         let content_type = response.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok());

@@ -66,3 +66,11 @@ pub(crate) fn replaced(text: &str, from: &str, to: &str) -> String {
     assert!(text.contains(from), "{from:?} is not in the fixture");
     text.replace(from, to)
 }
+
+/// Takes the changelog's step for a program that relies on the recorded default algorithm.
+pub(crate) fn with_recorded_algorithm(mut limit: serde_json::Value) -> serde_json::Value {
+    if let Some(fields) = limit.as_object_mut() {
+        fields.entry("algorithm").or_insert("token_bucket".into());
+    }
+    limit
+}

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tollgate_test_support::cluster::{Cluster, places};
 use tollgate_test_support::resp::RespClient;
 
-use crate::fixture::Fixture;
+use crate::fixture::{Fixture, with_recorded_algorithm};
 use crate::surface::{assert_compatible, assert_reported};
 
 const SESSION: &str = "resp.json.xz";
@@ -42,7 +42,7 @@ impl Session {
         place.environment.extend(self.environment.clone());
         let (address, cluster) = (place.resp(), Cluster::of(&[place]).await);
         for (name, limit) in &self.limits {
-            cluster.put_limit(1, name, limit.clone()).await;
+            cluster.put_limit(1, name, with_recorded_algorithm(limit.clone())).await;
         }
         let token = cluster.post(1, "/v1/tokens", self.token.clone()).await.body;
         let token = token["token"].as_str().expect("the token is created").to_owned();

@@ -131,6 +131,16 @@ impl Recording {
         recording
     }
 
+    /// The recorded response, in which the rates of the configuration file have today's default algorithm.
+    fn with_default_algorithms(path: &str, mut response: Value) -> Value {
+        let limits = response.get_mut("limits").and_then(Value::as_array_mut).filter(|_| path == "/v1/limits");
+        let is_rate = |limit: &&mut Value| limit["source"] == "file" && limit["rate"].as_u64() > Some(0);
+        for limit in limits.into_iter().flatten().filter(is_rate) {
+            (limit["algorithm"], limit["burst_limit"]) = (json!("sliding_window"), Value::Null);
+        }
+        response
+    }
+
     /// Expects the limits from this source to have today's default for `on_unavailable`, in place of the recorded one.
     fn expect_default_policy(&mut self, source: &str) {
         let limits = self.responses.get_mut("/v1/limits").and_then(|list| list["limits"].as_array_mut());
@@ -194,6 +204,7 @@ impl Recording {
             // An upgrade may add entries after the recorded ones.
             let last_entry = recorded["entries"][0]["number"].as_u64().filter(|_| path == LATEST_AUDIT);
             let bounded = last_entry.map_or_else(|| path.clone(), |number| format!("{path}&before={}", number + 1));
+            let recorded = &Self::with_default_algorithms(path, recorded.clone());
             differences(&format!("GET {path} $"), recorded, &read(cluster, node, &bounded).await, &mut found);
         }
         found

@@ -53,7 +53,11 @@ async fn a_rate_of_0_denies_everything_and_names_no_time_to_come_back() {
     assert_eq!((answer.status, &answer.body["limits"][0]["allowed"]), (200, &json!(false)), "{answer:?}");
     // It goes on to count as it did, for when it is lifted.
     let limit = node.get("/v1/limits/only").await.body;
-    assert_eq!((&limit["rate"], &limit["per"], &limit["burst_limit"]), (&json!(0), &json!("1h"), &json!(5)), "{limit}");
+    assert_eq!(
+        (&limit["rate"], &limit["per"], &limit["burst_limit"]),
+        (&json!(0), &json!("1h"), &Value::Null),
+        "{limit}"
+    );
 }
 
 #[tokio::test]
@@ -288,7 +292,7 @@ async fn a_shadow_limit_beside_another_reports_each_request_of_a_list() {
 #[tokio::test]
 async fn the_rate_limit_header_names_the_time_until_the_next_unit() {
     let node = Node::start();
-    node.put_limit("hourly", json!({"rate": 2, "per": "1h"})).await;
+    node.put_limit("hourly", json!({"rate": 2, "per": "1h", "algorithm": "token_bucket"})).await;
     for status in [200, 200, 429] {
         let response = node.send(Method::POST, "/v1/acquire", r#"{"endpoint": "e"}"#).await;
         let seconds =

@@ -117,7 +117,8 @@ async fn an_edit_that_resets_the_usage_is_announced_and_needs_force() {
 async fn a_list_of_limits_or_tokens_is_one_log_entry() {
     let node = Node::start();
     let token = |number: usize| json!({"id": format!("{number:012}"), "name": format!("t{number}"), "scopes": ["read"], "created_ms": 1});
-    let limit = |number: usize| json!({"name": format!("l{number}"), "match": {"user": number}, "rate": "5/day"});
+    let limit =
+        |number: usize| json!({"name": format!("l{number}"), "match": {"user": number.to_string()}, "rate": "5/day"});
     for (key, list) in [("limits", Vec::from_iter((0..2_000).map(limit))), ("tokens", (0..2_000).map(token).collect())]
     {
         let restored = node.post("/v1/restore", json!({key: list})).await;
@@ -128,5 +129,16 @@ async fn a_list_of_limits_or_tokens_is_one_log_entry() {
         let audit = node.get("/v1/audit?count=1000").await.body;
         let times: Vec<_> = audit["entries"].as_array().expect("entries").iter().map(|it| &it["at_ms"]).collect();
         assert!(times.len() == 1_000 && times.iter().all(|time| time.is_u64() && *time == times[0]), "{key}");
+    }
+}
+
+#[tokio::test]
+async fn an_inline_limit_keeps_its_usage_when_a_burst_is_added_or_removed() {
+    let mut node = Node::start();
+    let (window, bucket) = (json!({"rate": "9/day"}), json!({"rate": "9/day", "burst_limit": 9}));
+    for (limit, spent) in [&window, &bucket, &window, &bucket].into_iter().zip(1..) {
+        let answer = node.post("/v1/acquire", json!({"endpoint": "e", "limit": limit})).await;
+        assert_eq!(answer.body["remaining"], 9 - spent, "{limit}");
+        node = node.kill_and_restart();
     }
 }

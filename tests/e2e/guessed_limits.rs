@@ -50,7 +50,8 @@ const SHORTHANDS: [(&str, &str); 12] = [
 ];
 
 /// Limits that are rejected, and a part of the message.
-const REJECTED: [(&str, &str); 53] = [
+const REJECTED: [(&str, &str); 54] = [
+    ("match: {api_key: '(hidden 5f0c2a91b7e4)'}", "read the limit with an admin token"),
     ("match: {ip: '!192.0.2.1'}", "write `except: {ip: 192.0.2.1}`"),
     ("match: {ip: 'not 10.0.0.0/8'}", "write `except: {ip: 10.0.0.0/8}`"),
     ("match: {user: '!admin'}", "write `except: {user: …}`"),

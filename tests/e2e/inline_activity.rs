@@ -47,7 +47,7 @@ async fn rates_separate_rows_and_a_limit_that_spans_endpoints_has_one() {
     };
     let mut rows: Vec<_> = activity["limits"].as_array().expect("a list").iter().map(row).collect();
     rows.sort_by_key(ToString::to_string);
-    assert_eq!(rows, [json!([1, 1, "search", 1]), json!([2, 2, "search", 1]), json!([3, 7, null, 2])]);
+    assert_eq!(rows, [json!([1, null, "search", 1]), json!([2, null, "search", 1]), json!([3, 7, null, 2])]);
 }
 
 #[tokio::test]

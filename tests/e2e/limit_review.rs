@@ -72,7 +72,7 @@ async fn put_says_how_many_recent_requests_match_or_names_the_near_miss() {
         ("unit: pages", "no cost in \"pages\""),
         ("except: {method: GET}", "near miss: except: exempts every request"),
     ] {
-        let text = with_file(&node, "limits put --replace", &format!("{{name: s, {fields}, rate: 9/hour}}"), 0);
+        let text = with_file(&node, "limits put --replace --force", &format!("{{name: s, {fields}, rate: 9/hour}}"), 0);
         assert_has(&text, &["s matches none of the 5 requests", expected]);
     }
 
@@ -195,7 +195,7 @@ rate_limits:
 #[tokio::test]
 async fn replace_removes_what_a_single_limit_would_keep() {
     let node = Home::with_config("limits: [{name: a, match: {endpoint: a}, by: user, rate: 1/day}]").start();
-    for (command, expected) in [("limits put", json!(["user"])), ("limits put --replace", Value::Null)] {
+    for (command, expected) in [("limits put", json!(["user"])), ("limits put --replace --force", Value::Null)] {
         with_file(&node, command, "{name: a, rate: 2/day}", 0);
         assert_eq!(node.get("/v1/limits/a").await.body["by"], expected);
     }
@@ -233,7 +233,7 @@ limits:
 ";
     let node = used_node(idle).await;
     let key = run(&node.url, "keys create --team red --budget 5/day --rpm 10 --name ci", 0);
-    assert_has(&(key + &run(&node.url, "keys show ci", 0)), &["10 requests/minute, in bursts of up to 10"]);
+    assert_has(&(key + &run(&node.url, "keys show ci", 0)), &["10 requests/minute"]);
     assert_eq!(doctor(&node, 8).await, [""; 0]);
 
     node.put_limit("dead", json!({"match": {"endpoint": "/search/"}, "rate": "1/hour"})).await;
@@ -299,14 +299,20 @@ fn put_names_what_has_changed_besides_the_rate() {
     let first = "{name: a, match: {tier: x}, except: {user: ann}, by: ip, unit: pages, shadow: true, rate: 5/s}";
     assert!(!with_file(&node, "limits put", first, 0).contains("added"));
     for (file, expected) in [
-        ("{name: a, rate: 9/min}", &["changed shadow: from true to false", r#"removed unit: "pages""#][..]),
+        ("{name: a, rate: 9/s, shadow: false}", &["changed shadow: from true to false"][..]),
         ("{name: a, rate: 7/min, burst_limit: 2}", &["added burst_limit: 2"]),
         (
             "limits: [{name: a, match: {tier: x}, rate: 7/min}]",
-            &["removed burst_limit: 2", r#"removed by: ["ip"]"#, r#"removed except: {"user":"ann"}"#],
+            &[
+                r#"changed algorithm: from "token_bucket" to "sliding_window""#,
+                "removed burst_limit: 2",
+                r#"removed by: ["ip"]"#,
+                r#"removed except: {"user":"ann"}"#,
+                r#"removed unit: "pages""#,
+            ],
         ),
     ] {
-        let text = with_file(&node, "limits put", file, 0);
+        let text = with_file(&node, "limits put --force", file, 0);
         assert_eq!(text.lines().filter_map(|line| line.strip_prefix("  ")).collect::<Vec<_>>(), expected, "{text}");
     }
 }

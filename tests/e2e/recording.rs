@@ -220,7 +220,7 @@ async fn an_edit_can_be_checked_and_made_conditional() {
 
     assert_eq!(node.post("/v1/limits/api/check", edit.clone()).await.body["by"], json!(["user"]));
     assert_eq!(node.post("/v1/limits/api/check?replace=true", edit.clone()).await.body["by"][0], Value::Null);
-    assert_eq!(node.post("/v1/limits/api/check", json!({"per": "1d"})).await.status, 400);
+    assert_eq!(node.post("/v1/limits/api/check", json!({"per": "0s"})).await.status, 400);
     for (method, name, header, value, status) in [
         (Method::PUT, "api", "if-none-match", "*", 412),
         (Method::PUT, "api", "if-match", tag, 200),

@@ -96,9 +96,11 @@ async fn an_edit_can_remove_exceptions_and_replacements() {
     node.put_limit("acme", json!({"rate": "20/day", "replaces": []})).await;
     assert_eq!([node.admitted("probe").await, node.admitted("acme").await], [2, 2]);
 
-    // Nothing else of this limit can be kept, so a document without `except` has none.
+    // An edited copy of the definition is whole, even if the limit has no `prefix`, `match` or `by`.
     node.put_limit("total", json!({"rate": "1/day", "except": {"user": "bob"}})).await;
-    node.put_limit("total", json!({"rate": "1/day"})).await;
+    let mut copy = node.get("/v1/limits/total").await.body;
+    copy.as_object_mut().expect("a definition").remove("except");
+    node.put_limit("total", copy).await;
     assert_eq!(node.admitted("bob").await, 1);
 }
 

@@ -53,7 +53,7 @@ async fn names(node: &Node) -> Vec<String> {
 async fn renaming_the_only_limit_is_an_edit_on_reload_at_startup_and_in_a_check() {
     let limit = |name: &str, rate: u64| format!("limits:\n  - {{name: {name}, by: user, rate: {rate}/d}}\n");
     let mut node = Home::with_config(&limit("a", 3)).start();
-    for (name, rate, restarts) in [("b", 3, false), ("c", 5, false), ("d", 5, true), ("e", 2, true)] {
+    for (name, rate, restarts, left) in [("b", 3, false, 3), ("c", 5, false, 2), ("d", 5, true, 0), ("e", 9, true, 4)] {
         node.home.write_config(&limit(name, rate));
         let mut check = binary::tollgate();
         let check = check.args(["config", "check"]).arg(node.home.config()).env("TOLLGATE_DATA", node.home.data());
@@ -66,7 +66,7 @@ async fn renaming_the_only_limit_is_an_edit_on_reload_at_startup_and_in_a_check(
             node.signal(Signal::HUP);
             node.until_logged("reloaded configuration");
         }
-        assert_eq!((names(&node).await, node.admitted("ann").await), (vec![name.to_owned()], rate));
+        assert_eq!((names(&node).await, node.admitted("ann").await), (vec![name.to_owned()], left));
     }
 }
 

@@ -9,6 +9,12 @@
 use crate::{Algorithm, Calendar, Key, Limit, OnUnavailable, Planted, Zone};
 
 impl Limit {
+    /// The algorithm in the base key. A limit that names none has that of a token bucket, so that it keeps its bucket
+    /// when a burst is added or removed.
+    pub fn key_kind(&self) -> &'static str {
+        if self.is_default_window { "token_bucket" } else { self.algorithm.kind() }
+    }
+
     /// Maps a base key to the key of this inline limit's bucket, and that key back to the base key.
     ///
     /// Keys are stored, so the result must be the same in every version.

@@ -157,6 +157,9 @@ pub struct Limit {
     /// Settings for client slices; `None` disables them.
     #[serde(default, skip_serializing_if = "stored::is_unset")]
     pub slices: Option<ClientSlices>,
+    /// True for an inline limit that is a sliding window only by default: see [`Limit::key_kind`].
+    #[serde(default, skip_serializing_if = "stored::is_unset")]
+    pub is_default_window: bool,
     /// The first definition; `None` until an edit [departs](Limit::with_origin_in) from it.
     #[serde(default, skip_serializing_if = "stored::is_unset")]
     pub origin: Option<Box<Origin>>,
@@ -172,7 +175,7 @@ pub const COST_UNIT: &str = "cost_micros";
 /// The units that a budget can have. An LLM call is charged in all of them, and in requests.
 pub const BUDGET_UNITS: [&str; 4] = [COST_UNIT, "input_tokens", "output_tokens", "tokens"];
 
-/// A token bucket with a longer period is a quota.
+/// A limit with a longer period is a quota.
 const LONGEST_RATE_PERIOD_NS: i64 = 60_000_000_000;
 
 impl Limit {
@@ -203,6 +206,7 @@ impl Limit {
             max_debt: None,
             max_loss: None,
             slices: None,
+            is_default_window: false,
             origin: None,
         }
     }
@@ -216,13 +220,7 @@ impl Limit {
     /// Returns whether the limit is a budget: an enforced limit on money, or on tokens over more than a minute.
     pub fn is_budget(&self) -> bool {
         let is_enforced = !self.shadow && !self.algorithm.is_of_permits();
-        is_enforced && self.has_budget_unit() && (self.unit.as_str() == COST_UNIT || self.is_long_quota())
-    }
-
-    /// Returns whether the limit is a window or a token bucket with a period above a minute.
-    pub fn is_long_quota(&self) -> bool {
-        let is_short_window = self.algorithm.pace().is_none() && self.algorithm.window_ns() <= LONGEST_RATE_PERIOD_NS;
-        self.is_quota() && !is_short_window
+        is_enforced && self.has_budget_unit() && (self.unit.as_str() == COST_UNIT || self.is_quota())
     }
 
     /// Returns whether each region has its own buckets.
@@ -235,10 +233,12 @@ impl Limit {
         BUDGET_UNITS.contains(&self.unit.as_str())
     }
 
-    /// Returns whether the limit is a window, or a token bucket with a period above a minute.
+    /// Returns whether the limit is a window or a token bucket with a period above a minute.
     pub fn is_quota(&self) -> bool {
         match self.adaptive.as_deref().unwrap_or(&self.algorithm) {
-            Algorithm::SlidingWindow(_) | Algorithm::FixedWindow(..) => true,
+            Algorithm::SlidingWindow(quota) | Algorithm::FixedWindow(quota, _) => {
+                quota.window_ns() > LONGEST_RATE_PERIOD_NS
+            }
             Algorithm::TokenBucket(pace) => pace.per_ns() > LONGEST_RATE_PERIOD_NS,
             Algorithm::LeakyBucket(_) | Algorithm::Concurrency { .. } => false,
         }
@@ -272,6 +272,12 @@ impl Limit {
         }
         self.origin = present.origin.clone().or(self.origin);
         self
+    }
+
+    /// Returns whether `enforced` is this limit, apart from its load, its origin and the parameters that a ban keeps.
+    pub fn is_enforced_as(&self, enforced: &Self) -> bool {
+        let unscaled = enforced.clone().at_load(1_000);
+        self.clone().in_place_of(&unscaled) == unscaled
     }
 
     /// Returns a denial if `cost` exceeds an adaptive limit's reduced capacity but fits its full capacity.

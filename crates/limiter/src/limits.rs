@@ -36,6 +36,9 @@ pub struct Limits {
     changes: VecDeque<(LimitId, Option<Arc<Limit>>)>,
     #[serde(skip)]
     compiled: Arc<Compiled>,
+    /// The earlier names from which limits still derive their keys. Unlike `compiled`, this cache outlives most changes.
+    #[serde(skip)]
+    first_names: Arc<OnceLock<BTreeSet<LimitName>>>,
     /// The region of the node that matches requests; `None` outside a cluster.
     #[serde(skip)]
     region: Option<Arc<OnceLock<Region>>>,
@@ -190,6 +193,8 @@ impl Limits {
     /// [`Limit::in_place_of`].
     pub fn put(&mut self, limit: Limit) {
         let fresh = LimitId(self.next_id);
+        let is_reused = !self.by_name.contains_key(&limit.name) && self.first_names().contains(&limit.name);
+        let limit = if is_reused { limit.keyed_by(fresh) } else { limit };
         let entry = self.by_name.entry(limit.name.clone());
         let (id, present) = entry.or_insert_with(|| (fresh, Arc::new(limit.clone())));
         if *id == fresh {
@@ -208,7 +213,15 @@ impl Limits {
         let Some((id, present)) = self.by_name.remove(old) else { return };
         let limit = Arc::new(Limit { name: new.clone(), ..Limit::clone(&present) }.with_origin_in(&present));
         self.by_name.insert(new.clone(), (id, Arc::clone(&limit)));
+        self.first_names = Arc::default();
         self.note_change(id, Some(limit));
+    }
+
+    fn first_names(&self) -> &BTreeSet<LimitName> {
+        self.first_names.get_or_init(|| {
+            let renamed = self.iter().filter(|(_, limit)| limit.is_renamed());
+            renamed.map(|(_, limit)| limit.key_name().clone()).collect()
+        })
     }
 
     /// Makes the limits that are created from now on [colocated](LimitId::is_colocated). Existing limits keep their keys,
@@ -225,7 +238,10 @@ impl Limits {
 
     /// Removes a limit. Returns `false` if it does not exist.
     pub fn remove(&mut self, name: &LimitName) -> bool {
-        let Some((id, _)) = self.by_name.remove(name) else { return false };
+        let Some((id, limit)) = self.by_name.remove(name) else { return false };
+        if limit.is_renamed() {
+            self.first_names = Arc::default();
+        }
         self.note_change(id, None);
         true
     }

@@ -23,7 +23,7 @@ pub use counter_table::CounterWrites;
 pub(crate) use counter_table::{CounterRecord, CounterTable, disown};
 pub(crate) use expired::{Expired, share_of};
 use expired::{MANY_ONE_IN, SAMPLED_KEYS};
-pub(crate) use limit_state::{Allowance, CEILING_RETENTION_NS, Conversion, GrantKind, LimitState};
+pub(crate) use limit_state::{Allowance, CEILING_RETENTION_NS, Change, Conversion, GrantKind, LimitState};
 use limit_states::LimitStates;
 
 use crate::{

@@ -180,12 +180,16 @@ impl WindowUsage {
     /// instant.
     pub(crate) fn rehomed(mut self, new: WindowRule, changed: ShardTime) -> Self {
         self.prune(changed);
-        let mut rehomed = Self::default();
-        if !self.is_empty() {
-            rehomed.spend(new, self.units(), changed);
+        Self::spent_at(new, self.units(), changed)
+    }
+
+    /// Returns the usage of `units` that were all spent at one instant.
+    pub(crate) fn spent_at(rule: WindowRule, units: u64, at: ShardTime) -> Self {
+        let mut used = Self::default();
+        if units > 0 {
+            used.spend(rule, units, at);
         }
-        debug_assert!(rehomed.slices.len() <= 1, "rehomed usage spans several slices");
-        rehomed
+        used
     }
 
     /// Converts the usage to another rule at `now`. Between sliding windows, each unit keeps the same fraction of its

@@ -69,7 +69,7 @@ fn increx_rejects_other_forms_and_survives_a_restart() {
 #[tokio::test]
 async fn tg_commands_share_the_configured_limits_with_http() {
     let (node, mut client) = start("");
-    let limit = json!({"match": {"endpoint": "e"}, "by": ["user"], "rate": 5, "per": "1d"});
+    let limit = json!({"match": {"endpoint": "e"}, "by": ["user"], "rate": 5, "per": "1d", "burst_limit": 5});
     node.put_limit("calls", limit).await;
     node.post("/v1/acquire", json!({"endpoint": "e", "labels": {"user": "ann"}})).await;
     let script = "

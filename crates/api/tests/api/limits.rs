@@ -34,19 +34,17 @@ fn refuses(yaml: &str, line: u64, problem: &str) {
 fn the_limits_of_the_contract_are_read() {
     accepts(
         "{name: global, requests_per_minute: 60000, burst_limit: 2000}",
-        &json!({"name":"global","algorithm":"token_bucket","requests_per_minute":60000,"burst_limit":2000,
-            "consistency":"exact","on_unavailable":"error","shadow":false}),
+        &json!({"name":"global","requests_per_minute":60000,"burst_limit":2000}),
     );
     accepts(
         "{name: search, match: {endpoint: search}, by: [user], rate: 5, per: 1s, burst_limit: 10}",
-        &json!({"name":"search","match":{"endpoint":"search"},"by":["user"],"algorithm":"token_bucket","rate":5,
-            "per":"1s","burst_limit":10,"consistency":"exact","on_unavailable":"error","shadow":false}),
+        &json!({"name":"search","match":{"endpoint":"search"},"by":["user"],"rate":5,"per":"1s","burst_limit":10}),
     );
     accepts(
         r#"{name: reports, match: {endpoint: "reports/*"}, by: [user], algorithm: fixed_window, rate: 1000,
             per: 1d, consistency: exact, on_unavailable: deny}"#,
         &json!({"name":"reports","match":{"endpoint":"reports/*"},"by":["user"],"algorithm":"fixed_window",
-            "rate":1000,"per":"1d","consistency":"exact","on_unavailable":"deny","shadow":false}),
+            "rate":1000,"per":"1d","consistency":"exact","on_unavailable":"deny"}),
     );
 }
 

@@ -264,7 +264,7 @@ async fn a_limit_that_was_printed_can_be_put_back() {
 async fn limits_are_put_from_yaml_and_from_json() {
     let folder = tempfile::tempdir().expect("a folder for the test");
     let file = folder.path().join("limit");
-    let request = r#"PUT /v1/limits/search {"algorithm":"token_bucket","by":["user"],"consistency":"exact","name":"search","on_unavailable":"error","per":"1s","rate":5,"shadow":false}"#;
+    let request = r#"PUT /v1/limits/search {"by":["user"],"name":"search","per":"1s","rate":5}"#;
     for text in [
         "{name: search, by: [user], rate: 5, per: 1s}",
         "name: search\nby: [user]\nrate: 5\nper: 1s\n",

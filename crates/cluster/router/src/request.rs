@@ -183,7 +183,7 @@ impl<'a> Request<'a> {
         labels.sort_unstable();
         let labels = labels.iter().flat_map(|(name, value)| [Some(*name), value.as_deref()]);
         let endpoint = if limit.spans_endpoints { ANY_ENDPOINT } else { self.endpoint };
-        let kind = [limit.algorithm.kind(), limit.unit.as_str(), endpoint].map(Some);
+        let kind = [limit.key_kind(), limit.unit.as_str(), endpoint].map(Some);
         let key = Key::of_bucket(self.prefix, &NAME, kind.into_iter().chain(labels));
         Some(limit.resolved(Key::from_bits(key.bits() ^ limit.variant), cost))
     }

@@ -7,16 +7,23 @@ use tollgate_limiter::Limit;
 
 use crate::document_from_limit;
 
-/// Returns the whole definition that `edit` gives to the limit `present`.
-///
-/// A document with `prefix`, `match` or `by` is whole already. So is an edited copy of what `GET` returns, in which a
-/// deleted field must be gone. Any other document keeps the fields that it omits.
+const MINUTE: Period = Period::new(1, PeriodUnit::Minute);
+const THIRTY_DAYS: Period = Period::new(30, PeriodUnit::Day);
+const MONTH: Period = Period::new(1, PeriodUnit::Month);
+
+/// Returns whether `edit` keeps nothing of the limit `present`. A document with `prefix`, `match` or `by` is whole. So is
+/// an edited copy of what `GET` returns, in which a deleted field must be gone.
+pub fn is_whole_definition(edit: &LimitDocument, present: &Limit) -> bool {
+    selects_requests(edit) || has_all_defaults(edit) && !selects_requests(&document_from_limit(present))
+}
+
+/// Returns the whole definition that `edit` gives to the limit `present`, with the fields that it omits.
 pub fn completed_edit(edit: LimitDocument, present: &Limit) -> LimitDocument {
-    let stored = document_from_limit(present);
-    if selects_requests(&edit) || !selects_requests(&stored) && has_all_defaults(&edit) {
+    if is_whole_definition(&edit, present) {
         return edit;
     }
 
+    let stored = document_from_limit(present);
     let edit = with_counting(edit, &stored, present);
     LimitDocument {
         prefix: stored.prefix,
@@ -50,10 +57,19 @@ fn has_all_defaults(document: &LimitDocument) -> bool {
 
 /// Completes the algorithm, and those of its parameters that the edited algorithm has too.
 fn with_counting(mut edit: LimitDocument, stored: &LimitDocument, present: &Limit) -> LimitDocument {
-    // As in a new limit, a burst makes a plain rate a token bucket.
+    // As in a new limit, a burst makes a plain rate a token bucket, and a long period makes it a window.
     let was = stored.effective_algorithm();
-    let gains_burst = was == Algorithm::SlidingWindow && edit.burst_limit.is_some();
-    let algorithm = *edit.algorithm.get_or_insert(if gains_burst { Algorithm::TokenBucket } else { was });
+    let plain = LimitDocument { algorithm: None, burst_limit: own_burst(present), ..stored.clone() };
+    let has_period = edit.per.is_some() || edit.requests_per_minute.is_some();
+    let follows_default = match was {
+        Algorithm::SlidingWindow => edit.burst_limit.is_some(),
+        Algorithm::TokenBucket => {
+            has_period && !edit.is_ban() && plain.burst_limit.is_none() && plain.effective_algorithm() == was
+        }
+        Algorithm::FixedWindow | Algorithm::LeakyBucket | Algorithm::Concurrency => false,
+    };
+    let algorithm = if follows_default { edit.effective_algorithm() } else { edit.algorithm.unwrap_or(was) };
+    edit.algorithm = Some(algorithm);
 
     match (was == Algorithm::Concurrency, algorithm == Algorithm::Concurrency) {
         (true, true) => with_permits(edit, stored),
@@ -88,16 +104,16 @@ fn with_rate(mut edit: LimitDocument, stored: &LimitDocument, present: &Limit) -
         edit.per = edit.per.or(Some(if per == MONTH && edit.calendar.is_none() { THIRTY_DAYS } else { per }));
     }
 
-    // A burst that equals the rate is the default, so it follows the rate.
-    let pace = present.adaptive.as_deref().unwrap_or(&present.algorithm).pace();
     let has_burst = matches!(edit.algorithm, Some(Algorithm::TokenBucket | Algorithm::LeakyBucket));
-    let burst = pace.filter(|pace| has_burst && pace.burst() != pace.rate()).map(|pace| pace.burst());
+    let burst = own_burst(present).filter(|_| has_burst);
     LimitDocument { burst_limit: edit.burst_limit.or(burst), ttl: edit.ttl.or(stored.ttl), ..edit }
 }
 
-const MINUTE: Period = Period::new(1, PeriodUnit::Minute);
-const THIRTY_DAYS: Period = Period::new(30, PeriodUnit::Day);
-const MONTH: Period = Period::new(1, PeriodUnit::Month);
+/// Returns the limit's burst, unless it equals the rate. That is the default, which follows the rate.
+fn own_burst(limit: &Limit) -> Option<u64> {
+    let pace = limit.adaptive.as_deref().unwrap_or(&limit.algorithm).pace()?;
+    (pace.burst() != pace.rate()).then_some(pace.burst())
+}
 
 /// Returns the field whose change gives the callers of `present` full buckets under `edited`, and the reason.
 ///
@@ -154,6 +170,8 @@ mod tests {
             ("burst_limit: 2", "rate: 5/min", "rate: 9/min", "rate: 9/min"),
             ("rate: 5/min", "burst_limit: 2", "algorithm: fixed_window", "algorithm: fixed_window"),
             ("rate: 5/min", "shadow: false", "burst_limit: 2", "burst_limit: 2"),
+            ("by: user", "rate: 10/s", "rate: 1000/day", "rate: 1000/day"),
+            ("algorithm: sliding_window", "rate: 1000/day", "rate: 10/s", "rate: 10/s"),
             ("by: user", "rate: 0/s", "rate: 100/s", "rate: 100/s"),
             (MONTHLY, "rate: 5/month", "rate: 9/month", "rate: 9/month"),
             (MONTHLY, "rate: 5/month", "rate: 9/day", "rate: 9/day"),

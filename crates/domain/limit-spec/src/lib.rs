@@ -16,7 +16,7 @@ use tollgate_limiter::{
     OnUnavailable, Pace, Pattern, Quota, Region, Scope, Selector, Unit, Zone,
 };
 
-pub use edit::{completed_edit, usage_loss};
+pub use edit::{completed_edit, is_whole_definition, usage_loss};
 pub use meaning::{Doubt, check_meaning, check_replaces, doubts};
 pub use to_document::document_from_limit;
 
@@ -64,7 +64,8 @@ pub fn inline_limit_from_document(document: &LimitDocument) -> Result<Limit, Fie
         "" => LimitName::inline(),
         name => LimitName::named_inline(name).map_err(field_error)?,
     };
-    named_limit(name, document)
+    let limit = named_limit(name, document)?;
+    Ok(Limit { is_default_window: document.algorithm.is_none() && limit.algorithm.pace().is_none(), ..limit })
 }
 
 fn max_loss_of(document: &LimitDocument, algorithm: Algorithm) -> Result<Option<u64>, FieldError> {
@@ -120,6 +121,7 @@ fn named_limit(name: LimitName, document: &LimitDocument) -> Result<Limit, Field
         max_debt: document.max_debt,
         max_loss: max_loss_of(document, algorithm)?,
         slices: slices_of(document, algorithm)?,
+        is_default_window: false,
         origin: None,
     };
     meaning::check_routes(&limit)?;

@@ -27,7 +27,7 @@ fn quota(units: u64, window_ns: i64) -> Quota {
 fn every_legal_combination_means_what_is_documented() {
     for (yaml, expected) in [
         ("requests_per_minute: 100, burst_limit: 20", Algorithm::TokenBucket(pace(100, MINUTE_NS, 20))),
-        ("requests_per_minute: 100", Algorithm::TokenBucket(pace(100, MINUTE_NS, 100))),
+        ("requests_per_minute: 100, algorithm: token_bucket", Algorithm::TokenBucket(pace(100, MINUTE_NS, 100))),
         ("rate: 5, per: 1s, burst_limit: 10", Algorithm::TokenBucket(pace(5, SECOND_NS, 10))),
         ("rate: 5, per: 500ms", Algorithm::TokenBucket(pace(5, SECOND_NS / 2, 5))),
         ("algorithm: leaky_bucket, rate: 5, per: 1s", Algorithm::LeakyBucket(pace(5, SECOND_NS, 5))),
@@ -81,7 +81,10 @@ fn a_wrong_rate_names_its_key_and_says_what_to_write() {
         ("rate: 0, per: 1s, burst_limit: 0", "burst_limit: must be at least 1"),
         ("rate: 0, requests_per_minute: 0", "rate: cannot be combined with `requests_per_minute`"),
         ("requests_per_minute: 1, burst_limit: 0", "burst_limit: must be at least 1"),
-        ("requests_per_minute: 18446744073709551615", "requests_per_minute: must be at most 1000000000 a second"),
+        (
+            "requests_per_minute: 18446744073709551615, burst_limit: 1",
+            "requests_per_minute: must be at most 1000000000 a second",
+        ),
         ("rate: 1, per: 0s", "per: must be between 1ns and 100 years"),
         ("rate: 1, per: 9000000000000000000", "per: must be at most 100 years"),
         (
@@ -136,7 +139,7 @@ fn a_shared_limit_is_one_that_older_limiters_can_have() {
         "shared_strict: needs `match` with only one exact endpoint, and cannot be combined with `by` or `unit`";
     const ALONE: &str = "shared_strict: cannot be combined with `shadow` or `adaptive`";
     refuses(&[
-        ("shared_strict: true, match: {endpoint: a}, requests_per_minute: 5", WINDOW),
+        ("shared_strict: true, match: {endpoint: a}, requests_per_minute: 5, burst_limit: 5", WINDOW),
         ("shared_strict: true, match: {endpoint: a}, algorithm: sliding_window, rate: 5, per: 1h", WINDOW),
         ("shared_strict: true, algorithm: sliding_window, rate: 5, per: 1m", ENDPOINT),
         ("shared_strict: true, match: {endpoint: 'a*'}, algorithm: sliding_window, rate: 5, per: 1m", ENDPOINT),
@@ -237,6 +240,7 @@ fn a_period_of_a_minute_or_more_is_a_sliding_window_unless_it_has_a_burst() {
 fn what_is_absent_has_the_documented_default() {
     let expected = Limit {
         name: LimitName::new("n").expect("a legal name"),
+        is_default_window: false,
         origin: None,
         prefix: None,
         selectors: vec![],
@@ -277,8 +281,8 @@ fn a_tier_is_a_token_bucket_for_each_user_of_the_tier() {
 #[test]
 fn a_rate_of_nothing_is_a_ban_by_every_algorithm() {
     for (yaml, shown) in [
-        ("requests_per_minute: 0", json!({"requests_per_minute": 0, "burst_limit": 1})),
-        ("rate: 0", json!({"requests_per_minute": 0, "burst_limit": 1})),
+        ("requests_per_minute: 0", json!({"requests_per_minute": 0})),
+        ("rate: 0", json!({"requests_per_minute": 0})),
         ("rate: 0, per: 1s, burst_limit: 9", json!({"rate": 0, "per": "1s", "burst_limit": 9})),
         ("algorithm: leaky_bucket, rate: 0, per: 1d", json!({"rate": 0, "per": "1d", "burst_limit": 1})),
         ("algorithm: sliding_window, rate: 0, per: 1h", json!({"rate": 0, "per": "1h"})),
@@ -397,7 +401,8 @@ prop_compose! {
             max_debt, max_loss: None,
             slices: None,
             scope: Scope::Global,
-            origin: None,
+            is_default_window: false,
+        origin: None,
         }
     }
 }

@@ -23,7 +23,8 @@ pub fn may_queue(limit: &Limit, wait: Duration) -> bool {
     if limit.is_quota() {
         return !is_own && labels().any(|label| label == PROVIDER_LABEL);
     }
-    !is_own || !matches!(limit.algorithm, Algorithm::TokenBucket(_)) || wait <= LONGEST_OWN_WAIT
+    let is_a_queue = matches!(limit.algorithm, Algorithm::LeakyBucket(_) | Algorithm::Concurrency { .. });
+    !is_own || is_a_queue || wait <= LONGEST_OWN_WAIT
 }
 
 /// The tokens and money that a call reserves or is charged.
@@ -138,8 +139,11 @@ mod tests {
     #[test]
     fn calls_queue_for_providers_but_not_for_their_own_quota() {
         for (algorithm, by, seconds, expected) in [
-            (window(60), "team", 1, false),
-            (window(60), "provider", 50, true),
+            (window(3_600), "team", 1, false),
+            (window(3_600), "provider", 50, true),
+            (window(60), "team", 1, true),
+            (window(60), "team", 30, false),
+            (window(60), "model", 30, true),
             (bucket(60), "team", 1, true),
             (bucket(60), "team", 30, false),
             (bucket(60), "model", 30, true),

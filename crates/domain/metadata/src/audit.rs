@@ -2,14 +2,14 @@
 //!
 //! A requested change carries its author ([`Signed`]). One Raft entry applies the change and records it atomically.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bincode::enc::write::SizeWriter;
 use serde::{Deserialize, Serialize};
 use tollgate_adaptive::Mode;
 use tollgate_alerts::Silence;
 use tollgate_auth::{Scopes, Token};
-use tollgate_limiter::{Correction, Limit, LimitName, Settled};
+use tollgate_limiter::{Correction, Limit, LimitId, LimitName, Settled};
 use tollgate_llm::CacheScope;
 
 use crate::NodeId;
@@ -61,7 +61,8 @@ pub struct AuditEntry {
 /// A change recorded in the audit log.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub enum AuditEvent {
-    /// A limit changed. `before` is `None` for a creation, and `after` is `None` for a deletion.
+    /// A limit changed. `before` is `None` for a creation, and `after` is `None` for a deletion. After a rename, `name`
+    /// is the new one.
     Limit { name: LimitName, before: Option<Box<Limit>>, after: Option<Box<Limit>> },
     /// A bucket was reset.
     Reset(BucketName),
@@ -183,7 +184,7 @@ impl AuditEntry {
 /// The state that the audit log needs from before a change.
 pub(crate) enum Before {
     /// The current values of the limits that the change may affect.
-    Limits(BTreeMap<LimitName, Option<Box<Limit>>>),
+    Limits(BTreeMap<LimitName, Option<(LimitId, Box<Limit>)>>),
     /// Events that do not depend on the resulting state.
     Events(Vec<AuditEvent>),
 }
@@ -250,16 +251,24 @@ impl Before {
         match self {
             Self::Events(events) => events,
             Self::Limits(limits) => {
-                let events = limits.into_iter().map(|(name, before)| (limit(state, &name), name, before));
-                let changed = events.filter(|(after, _, before)| before != after);
-                changed.map(|(after, name, before)| AuditEvent::Limit { name, before, after }).collect()
+                // A renamed limit keeps its ID.
+                let mut earlier: BTreeMap<_, _> = limits.values().flatten().cloned().collect();
+                let later: BTreeSet<_> = limits.keys().filter_map(|name| Some(limit(state, name)?.0)).collect();
+                let events = limits.into_iter().filter_map(|(name, before)| {
+                    let (before, after) = match limit(state, &name) {
+                        Some((id, after)) => (earlier.remove(&id), Some(after)),
+                        None => (before.filter(|(id, _)| !later.contains(id)).map(|(_, before)| before), None),
+                    };
+                    (before != after).then_some(AuditEvent::Limit { name, before, after })
+                });
+                events.collect()
             }
         }
     }
 }
 
-fn limit(state: &ClusterState, name: &LimitName) -> Option<Box<Limit>> {
-    state.limits().get(name.as_str()).map(|(_, limit)| Box::new(Limit::clone(limit)))
+fn limit(state: &ClusterState, name: &LimitName) -> Option<(LimitId, Box<Limit>)> {
+    state.limits().get(name.as_str()).map(|(id, limit)| (id, Box::new(Limit::clone(limit))))
 }
 
 #[cfg(test)]

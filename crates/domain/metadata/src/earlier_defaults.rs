@@ -1,10 +1,8 @@
-//! Relates the limits that release 0.4.0 read from a configuration file to those that the same text means now.
+//! Relates the limits that the previous cluster version stored for a configuration file to those that the text means now.
 //!
-//! That release defaulted to `on_unavailable: local`, and to a token bucket for every period.
+//! That version defaulted to `on_unavailable: local`, and to a token bucket for every period.
 
 use tollgate_limiter::{Algorithm, Limit, OnUnavailable, Pace};
-
-use crate::limit_files::is_equivalent;
 
 /// Returns whether a `stored` limit comes from the same text as a `configured` one. It may have an earlier default.
 pub fn is_unedited(stored: &Limit, configured: &Limit) -> bool {
@@ -21,7 +19,7 @@ pub fn with_earlier_algorithm(configured: Limit, stored: &Limit) -> Limit {
         return configured;
     };
 
-    // That release could not store `error`.
+    // That version could not store `error`.
     let was_default = pace.burst() == pace.rate() && stored.on_unavailable != OnUnavailable::Error;
     let earlier = Pace::new(quota.units(), quota.window_ns(), quota.units());
     match earlier.ok().filter(|_| was_default).map(Algorithm::TokenBucket) {
@@ -35,7 +33,7 @@ pub fn with_earlier_algorithm(configured: Limit, stored: &Limit) -> Limit {
 /// Returns the limit that replaces `enforced` when the text that was `recorded` now means `configured`, or `None` if it
 /// stays. A limit that was changed through the API keeps its algorithm.
 pub(crate) fn with_current_defaults(enforced: &Limit, recorded: &Limit, configured: &Limit) -> Option<Limit> {
-    if is_equivalent(recorded, enforced) {
+    if recorded.is_enforced_as(enforced) {
         return (recorded != configured).then(|| configured.clone());
     }
     let is_local = enforced.on_unavailable == OnUnavailable::Local;

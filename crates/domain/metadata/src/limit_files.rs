@@ -11,7 +11,7 @@ use tollgate_limiter::{Limit, LimitName, Limits};
 
 use crate::NodeId;
 use crate::earlier_defaults::{is_unedited, with_current_defaults};
-use crate::renames::{inherits_usage, renames, shapes};
+use crate::renames::renames;
 
 /// The limits of a node's configuration.
 #[derive(Clone, Debug, Deserialize, Serialize)]
@@ -53,7 +53,15 @@ pub(crate) struct FileChanges {
 
 impl LimitFiles {
     /// Records a node's file, and returns its changes to the `present` limits. Returns `None` if the file is stale.
-    pub(crate) fn apply(&mut self, node: NodeId, file: &LimitFile, present: &Limits) -> Option<FileChanges> {
+    ///
+    /// Until the cluster `is_finalized`, a file has the effect that it has on the replicas of the previous release.
+    pub(crate) fn apply(
+        &mut self,
+        node: NodeId,
+        file: &LimitFile,
+        present: &Limits,
+        is_finalized: bool,
+    ) -> Option<FileChanges> {
         let is_first = !self.applied.contains_key(&node);
         let empty = AppliedFile::default();
         let before = self.applied.get(&node).unwrap_or(&empty);
@@ -67,20 +75,16 @@ impl LimitFiles {
         let edited = limits.values().filter(|limit| before.limits.get(&limit.name) != Some(limit));
         let put = edited.filter_map(|limit| {
             let enforced = present(&limit.name);
-            if let Some(recorded) = before.limits.get(&limit.name).filter(|recorded| is_unedited(recorded, limit)) {
+            if let Some(recorded) = before.limits.get(&limit.name).filter(|it| is_finalized && is_unedited(it, limit)) {
                 // A new default is no edit, so it must not undo the changes that were made through the API.
                 return with_current_defaults(enforced?, recorded, limit);
             }
-            enforced.is_none_or(|enforced| !is_first && !is_equivalent(limit, enforced)).then(|| limit.clone())
+            enforced.is_none_or(|enforced| !is_first && !limit.is_enforced_as(enforced)).then(|| limit.clone())
         });
         let (removed, put): (Vec<_>, Vec<_>) = (removed.cloned().collect(), put.collect());
-        let gone = shapes(removed.iter().map(|name| &before.limits[name]));
-        let new = shapes(put.iter().filter(|limit| present(&limit.name).is_none()));
-        let renamed = renames(gone, new, true).into_iter().filter_map(|(old, new)| {
-            let (old, new) = (&before.limits[old.as_str()], &limits[new.as_str()]);
-            inherits_usage(old, new).then(|| (old.name.clone(), new.name.clone()))
-        });
-        let changes = FileChanges { renamed: renamed.collect(), removed, put };
+        let new = Vec::from_iter(put.iter().filter(|limit| is_finalized && present(&limit.name).is_none()));
+        let renamed = renames(removed.iter().map(|name| &before.limits[name]).collect(), &new);
+        let changes = FileChanges { removed, put, renamed };
 
         // Copies of one file have different modification times, so check the age only if a limit would change.
         if !changes.removed.is_empty() || !changes.put.is_empty() {
@@ -104,7 +108,7 @@ impl LimitFiles {
         self.applied
             .values()
             .filter_map(|file| file.limits.get(&enforced.name))
-            .any(|written| is_equivalent(written, enforced))
+            .any(|written| written.is_enforced_as(enforced))
     }
 
     /// Returns a limit from the node's last applied file.
@@ -143,10 +147,4 @@ impl LimitFiles {
         self.applied = BTreeMap::from([(heir, file)]);
         (source != heir).then_some(source)
     }
-}
-
-/// True if `enforced` equals `written`, ignoring load scaling, its origin and the parameters that a ban preserves.
-pub(crate) fn is_equivalent(written: &Limit, enforced: &Limit) -> bool {
-    let unscaled = enforced.clone().at_load(1_000);
-    written.clone().in_place_of(&unscaled) == unscaled
 }

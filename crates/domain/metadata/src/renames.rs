@@ -1,82 +1,104 @@
-//! Recognizes the limits that an edit of a configuration file has renamed.
+//! Finds the limit that continues a removed one under another name, and so takes over its usage.
 
 use std::collections::BTreeMap;
-use std::fmt::Debug;
-use std::hash::{DefaultHasher, Hash, Hasher};
 
-use serde::{Deserialize, Serialize};
-use tollgate_limiter::{Limit, Pattern, Selector};
+use tollgate_limiter::{Limit, LimitName, Pattern, Selector};
 
 use crate::file_review::Section;
 
-/// Which parts of a [`Shape`] must be equal, from the strongest evidence to the weakest.
-const ALL_PARTS: &[[bool; 3]] = &[[true, true, true]];
-const TWO_PARTS: &[[bool; 3]] = &[[true, true, true], [true, true, false], [false, true, true], [true, false, true]];
+/// Among more candidates, a resemblance means nothing. The bound also keeps the search linear.
+const MAX_CANDIDATES: usize = 16;
 
-/// Checksums of a limit without its name: the requests that it matches, its buckets, and its rate.
-#[derive(Clone, Copy, Debug, Deserialize, Serialize)]
-pub struct Shape([u64; 3]);
-
-/// The shapes of a configuration's limits and tiers, by name.
-pub type Shapes = BTreeMap<String, Shape>;
-
-impl Shape {
-    fn of(limit: &Limit) -> Self {
-        // A tier matches its own name.
-        let is_tier = Section::of(limit, &[]) == Section::Tiers;
-        let conditions = limit.selectors.iter().filter(|_| !is_tier);
-        let conditions: Vec<(_, Vec<_>)> = conditions
-            .map(|selector| (&selector.label, selector.any_of.iter().map(Pattern::as_str).collect()))
-            .collect();
-        Self([
-            checksum(&(is_tier, &limit.prefix, conditions)),
-            checksum(&(&limit.by, &limit.unit)),
-            checksum(&limit.algorithm),
-        ])
-    }
-
-    fn only(self, parts: [bool; 3]) -> [Option<u64>; 3] {
-        std::array::from_fn(|index| parts[index].then_some(self.0[index]))
-    }
+/// What two limits must have in common, besides their labels and unit.
+#[derive(Clone, Copy, PartialEq)]
+enum Evidence {
+    ConditionsAndRate,
+    ConditionsAndPeriod,
+    Conditions,
+    /// Their conditions must still overlap. Otherwise one limit only resembles the other.
+    Rate,
 }
 
-/// Another release may compute other checksums, but finds the same ones equal. A stored checksum can only make `config check` warn of a rename that a node accepts.
-fn checksum(value: &impl Debug) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    format!("{value:?}").hash(&mut hasher);
-    hasher.finish()
-}
-
-/// Returns the shapes of `limits`.
-pub fn shapes<'a>(limits: impl IntoIterator<Item = &'a Limit>) -> Shapes {
-    limits.into_iter().map(|limit| (limit.name.to_string(), Shape::of(limit))).collect()
-}
-
-/// Pairs the names that are `gone` with `new` ones of the same shape. In the same file, one part of it may differ.
-pub fn renames(mut gone: Shapes, mut new: Shapes, is_same_file: bool) -> Vec<(String, String)> {
-    let mut pairs = Vec::new();
-    for parts in if is_same_file { TWO_PARTS } else { ALL_PARTS } {
-        let mut similar = BTreeMap::<_, Vec<String>>::new();
-        new.iter().for_each(|(name, shape)| similar.entry(shape.only(*parts)).or_default().push(name.clone()));
-        gone.retain(|old, shape| {
-            let Some(successor) = similar.get_mut(&shape.only(*parts)).and_then(Vec::pop) else { return true };
-            new.remove(&successor);
-            pairs.push((old.clone(), successor));
-            false
+/// Pairs the limits that are `gone` with `new` ones, by the strongest evidence first and then in the order given.
+pub(crate) fn renames(mut gone: Vec<&Limit>, new: &[&Limit]) -> Vec<(LimitName, LimitName)> {
+    let (mut new, mut pairs) = (Vec::from_iter(new.iter().copied().map(Some)), Vec::new());
+    for evidence in [Evidence::ConditionsAndRate, Evidence::ConditionsAndPeriod, Evidence::Conditions, Evidence::Rate] {
+        let mut groups = BTreeMap::<_, Vec<usize>>::new();
+        for (place, limit) in new.iter().enumerate().filter(|_| !gone.is_empty()) {
+            limit.iter().for_each(|limit| groups.entry(evidence.of(limit)).or_default().push(place));
+        }
+        gone.retain(|old| {
+            let group = groups.get(&evidence.of(old)).filter(|group| group.len() <= MAX_CANDIDATES);
+            let fits = |new: &mut &Limit| evidence != Evidence::Rate || overlap(old, new);
+            let successor = group.into_iter().flatten().find_map(|place| new[*place].take_if(fits));
+            pairs.extend(successor.map(|successor| (old.name.clone(), successor.name.clone())));
+            successor.is_none()
         });
     }
     pairs
 }
 
-/// Returns whether a renamed limit takes over the usage. One that counts other requests only resembles the old one.
-pub(crate) fn inherits_usage(old: &Limit, new: &Limit) -> bool {
+impl Evidence {
+    /// Returns a value that is equal for limits with this much in common.
+    fn of(self, limit: &Limit) -> impl Ord {
+        // A tier matches its own name.
+        let is_tier = Section::of(limit, &[]) == Section::Tiers;
+        let selectors = limit.selectors.iter().filter(|_| !is_tier);
+        let patterns = selectors.map(|it| (&it.label, Vec::from_iter(it.any_of.iter().map(Pattern::as_str))));
+        let conditions = (self != Self::Rate).then(|| (is_tier, &limit.prefix, Vec::from_iter(patterns)));
+
+        // The algorithm is no evidence, because it can change by a new default alone.
+        let algorithm = limit.algorithm;
+        let (units, period_ns) =
+            algorithm.pace().map_or((algorithm.capacity(), algorithm.window_ns()), |pace| (pace.rate(), pace.per_ns()));
+        let units = matches!(self, Self::ConditionsAndRate | Self::Rate).then_some(units);
+        (&limit.by, &limit.unit, conditions, units, (self != Self::Conditions).then_some(period_ns))
+    }
+}
+
+/// Returns whether a request may match both limits.
+fn overlap(old: &Limit, new: &Limit) -> bool {
     let takes_any = |one: &Selector, other: &Selector| other.any_of.iter().any(|pattern| one.takes(pattern.as_str()));
     let excludes = |one: &Selector, other: &Selector| {
         one.label == other.label && one != other && !takes_any(one, other) && !takes_any(other, one)
     };
-    let is_disjoint = old.prefix.as_ref().zip(new.prefix.as_ref()).is_some_and(|(old, new)| old != new)
-        || old.selectors.iter().any(|one| new.selectors.iter().any(|other| excludes(one, other)));
+    old.prefix.as_ref().zip(new.prefix.as_ref()).is_none_or(|(old, new)| old == new)
+        && !old.selectors.iter().any(|one| new.selectors.iter().any(|other| excludes(one, other)))
+}
 
-    // A tier matches its own name.
-    !is_disjoint || [old, new].into_iter().all(|limit| Section::of(limit, &[]) == Section::Tiers)
+#[cfg(test)]
+mod tests {
+    use tollgate_limiter::{Algorithm, Quota};
+
+    use super::*;
+
+    /// Reads words such as `a:search:5:60`: the name, the endpoints, the units and the seconds.
+    fn limits(text: &str) -> Vec<Limit> {
+        let limit = |word: &str| {
+            let [name, endpoints, units, seconds] = Vec::from_iter(word.split(':'))[..] else { panic!("{word}") };
+            let quota = Quota::new(units.parse().expect(word), seconds.parse().expect(word)).expect(word);
+            let any_of = endpoints.split('+').map(Pattern::new).collect();
+            let selectors = vec![Selector { label: "endpoint".to_owned(), any_of }];
+            Limit { selectors, ..Limit::new(LimitName::new(name).expect(word), Algorithm::SlidingWindow(quota)) }
+        };
+        text.split(' ').map(limit).collect()
+    }
+
+    #[test]
+    fn a_removed_limit_continues_as_the_new_one_that_is_most_like_it() {
+        for (gone, new, expected) in [
+            ("a:search:5:60", "x:search:5:60", "ax"),
+            ("a:search:5:60", "x:search:9:99", "ax"),
+            ("a:search:5:60", "x:search+find:5:60", "ax"),
+            ("a:search:5:60", "x:export:5:60 y:s*:5:60", "ay"),
+            ("a:search:5:60", "x:export:5:60", ""),
+            ("a:search:5:60", "x:s*:9:60", ""),
+            ("a:e:1000:86400 b:e:10:60", "x:e:20:60 y:e:2000:86400", "ay bx"),
+            ("a:e:5:60 b:e:9:60", "x:e:9:60", "bx"),
+        ] {
+            let (gone, new) = (limits(gone), limits(new));
+            let pairs = renames(gone.iter().collect(), &Vec::from_iter(&new));
+            assert_eq!(Vec::from_iter(pairs.iter().map(|(old, new)| format!("{old}{new}"))).join(" "), expected);
+        }
+    }
 }

@@ -75,6 +75,11 @@ impl ClusterState {
         self.header.version
     }
 
+    /// Whether the cluster has this release's version, so that no node can be rolled back.
+    pub fn is_finalized(&self) -> bool {
+        self.cluster_version() >= crate::version::CLUSTER_VERSION
+    }
+
     /// The nodes' locations, and the placement that follows from them.
     pub fn topology(&self) -> &Topology {
         &self.header.topology

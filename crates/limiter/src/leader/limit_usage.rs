@@ -5,11 +5,11 @@ use super::receipt_ends::{earliest_end, has_passed, latest_end, nominal_end, sli
 use super::token_buckets;
 use super::window_usages::{WindowUsages, exact_slices};
 use super::withheld_refunds::Freed;
-use crate::gcra::Rounding;
+use crate::gcra::{Rounding, Ticks};
 use crate::refunds::{Refund, RefundHistory, Refunds};
 use crate::state::{Conversion, LimitState};
 use crate::window::{WindowRule, WindowUsage};
-use crate::{Algorithm, BucketId, Grants, Key, LimitId, Receipt, ShardTime};
+use crate::{Algorithm, BucketId, Grants, Key, LimitId, Pace, Receipt, ShardTime};
 
 /// The usage of one limit's buckets, with the algorithm that it refers to. An absent bucket counts as having spent all
 /// its grants in [`LimitState`].
@@ -189,28 +189,52 @@ impl LimitUsage {
     /// Copies a bucket's usage into `to`, rescaled as if the limit changed at `now`. Returns `false` if the bucket is
     /// full.
     pub(super) fn carry(&self, granted: &LimitState, key: Key, (to, to_key): (&mut Self, Key), now: ShardTime) -> bool {
-        match (self, to) {
-            (Self::Paced(old, from, _), Self::Paced(new, to, _)) => {
-                let (Some(old), Some(new)) = (old.pace(), new.pace()) else { return false };
+        match self {
+            Self::Paced(old, from, _) => {
+                let Some(old) = old.pace() else { return false };
                 let arrival = from.get(old, key).unwrap_or_else(|| old.ticks(granted.start(key)));
-                if arrival <= old.ticks(now) {
-                    return false;
-                }
-                let carried = old.rescaled(arrival, now, new, Rounding::Up);
-                to.set(new, to_key, to.get(new, to_key).map_or(carried, |present| present.max(carried)));
-                true
+                arrival > old.ticks(now) && to.adopt_arrival(to_key, (old, arrival), now)
             }
-            (Self::Windowed(old, from), Self::Windowed(new, to)) => {
-                let (Some(old), Some(new)) = (WindowRule::of(old), WindowRule::of(new)) else { return false };
+            Self::Windowed(old, from) => {
+                let Some(old) = WindowRule::of(old) else { return false };
                 let mut used = from.get(key).cloned().unwrap_or_else(|| from.by_grants(old, key, granted.slices(key)));
                 used.prune(now);
-                if used.is_empty() {
-                    return false;
-                }
-                to.insert(to_key, if old.has_same_slices(new) { used } else { used.carried(old, new, now) });
+                !used.is_empty() && to.adopt_window(to_key, (old, used), now)
+            }
+            Self::Permits => false,
+        }
+    }
+
+    /// Gives a bucket the usage that ends at `arrival` under the pace `old`.
+    fn adopt_arrival(&mut self, key: Key, (old, arrival): (Pace, Ticks), now: ShardTime) -> bool {
+        match self {
+            Self::Paced(new, arrivals, _) => {
+                let Some(new) = new.pace() else { return false };
+                let carried = old.rescaled(arrival, now, new, Rounding::Up);
+                arrivals.set(new, key, arrivals.get(new, key).map_or(carried, |present| present.max(carried)));
+            }
+            Self::Windowed(new, usages) => {
+                let Some(new) = WindowRule::of(new) else { return false };
+                usages.insert(key, WindowUsage::spent_at(new, old.units_rounded_up(arrival - old.ticks(now)), now));
+            }
+            Self::Permits => return false,
+        }
+        true
+    }
+
+    /// Gives a bucket the unexpired usage of a window with the rule `old`.
+    fn adopt_window(&mut self, key: Key, (old, used): (WindowRule, WindowUsage), now: ShardTime) -> bool {
+        match self {
+            Self::Paced(new, ..) => {
+                let Some(new) = new.pace() else { return false };
+                self.adopt_arrival(key, (new, new.ticks(now) + new.span(used.units())), now)
+            }
+            Self::Windowed(new, usages) => {
+                let Some(new) = WindowRule::of(new) else { return false };
+                usages.insert(key, if old.has_same_slices(new) { used } else { used.carried(old, new, now) });
                 true
             }
-            _ => false,
+            Self::Permits => false,
         }
     }
 

@@ -2,12 +2,45 @@
 
 use crate::gcra::{Rounding, Ticks};
 use crate::refunds::Refunds;
-use crate::state::LimitState;
+use crate::state::{Change, LimitState};
 use crate::window::WindowRule;
 use crate::{Pace, Receipt, ShardTime, SpentAt};
 
 /// An upper bound on the end of any valid receipt, low enough that additions cannot overflow.
 const MAX_TICKS: Ticks = Ticks::MAX / 4;
+
+/// Returns the receipt for those of its units that certainly counted when the limit was converted to another kind of
+/// algorithm. Returns it unchanged if the next change was no conversion, and `None` if nothing is left of it.
+pub(super) fn converted(granted: &LimitState, receipt: &Receipt) -> Option<Receipt> {
+    let Some((generation, Change { at, from })) = granted.changes_since(receipt.generation)?.next() else {
+        return Some(*receipt);
+    };
+    let next = granted.algorithm_of(generation + 1)?;
+    if !from.needs_conversion_to(&next) {
+        return Some(*receipt);
+    }
+
+    let (units, spent) = match receipt.spent {
+        SpentAt::Interval { .. } => {
+            let pace = from.pace()?;
+            let counting = pace.units_rounded_up(pace.ticks(receipt.taken) + pace.span(receipt.units) - pace.ticks(at));
+            (
+                counting.min(receipt.units),
+                SpentAt::Slice { start: WindowRule::of(&next)?.slice(at).start, last_use: at },
+            )
+        }
+        SpentAt::Slice { start, last_use } => {
+            // A reset voids receipts only for as long as a burst takes to refill.
+            let (rule, pace) = (WindowRule::of(&from)?, next.pace()?);
+            let counts = rule.counts_until(last_use, rule.slice(start).end) > at;
+            let units = if counts { receipt.units.min(pace.burst()) } else { 0 };
+            (units, SpentAt::Interval { end: pace.ticks(at) + pace.span(units) })
+        }
+        SpentAt::Permit(_) | SpentAt::Claim(_) | SpentAt::Nothing => return None,
+    };
+    let receipt = Receipt { generation: generation + 1, taken: at, units, spent, ..*receipt };
+    converted(granted, &receipt).filter(|_| units > 0)
+}
 
 /// Rescales the end of a receipt's interval through each limit change to the current generation. Returns `None` if the
 /// interval had refilled by one of the changes, or if there were too many changes.

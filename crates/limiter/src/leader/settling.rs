@@ -8,6 +8,7 @@
 
 use super::Leader;
 use super::limit_change::LimitChange;
+use super::receipt_ends::converted;
 use super::withheld_refunds::Freed;
 use crate::{Algorithm, Planted, Receipt, SettleError, Settled, Settlement, ShardTime, SpentAt, State};
 
@@ -132,7 +133,11 @@ impl Leader {
         let at = LimitChange::adjusted_at(self.limit_change.as_ref(), limit, now);
         let unseen_until = (!state.honours(receipt.issuer())).then(|| at.plus(state.deposed_ns(at)));
         let (granted, usage) = self.limits.load(state, limit)?;
-        usage.refund(granted, receipt, units.min(receipt.units), at, unseen_until)
+
+        // After a conversion, as after a crash, the position of the units in a token bucket is unknown.
+        let current = converted(granted, receipt)?;
+        let unseen_until = unseen_until.or((current.generation != receipt.generation).then_some(at));
+        usage.refund(granted, &current, units.min(current.units), at, unseen_until)
     }
 
     /// Refunds a durable receipt in the log entry that records its settlement. Returns the units refunded.

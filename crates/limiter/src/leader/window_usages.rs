@@ -131,12 +131,8 @@ impl WindowUsages {
     pub(super) fn of_arrivals(arrivals: &Arrivals, rule: WindowRule, conversion: Conversion) -> Self {
         let mut full = Table::sized_for(arrivals.iter().map(|(key, _)| key));
         for (key, arrival) in arrivals.iter() {
-            let mut used = WindowUsage::default();
             let units = conversion.units(conversion.pace.ticks(arrival));
-            if units > 0 {
-                used.spend(rule, units, conversion.at);
-            }
-            full.insert(key, used);
+            full.insert(key, WindowUsage::spent_at(rule, units, conversion.at));
         }
         Self { full, ends: WindowEnds::default() }
     }

@@ -4,12 +4,13 @@
 //!
 //! - Bucket keys derive from the first name, so a rename keeps the buckets.
 //! - Other labels or another unit select other buckets. Undoing that edit selects the first ones again.
+//! - No two limits derive their keys from one name, because a settlement is identified by a key without its limit.
 //! - An origin never changes.
 
 use serde::{Deserialize, Serialize};
 
 use super::{Limit, LimitName};
-use crate::{Key, Unit};
+use crate::{Key, LimitId, Unit};
 
 /// The parts of a limit's first definition on which its bucket keys depend.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
@@ -25,8 +26,7 @@ impl Limit {
     /// the usage.
     #[must_use]
     pub fn with_origin_in(mut self, present: &Self) -> Self {
-        let labels = present.labels().map(str::to_owned).collect();
-        let first = Origin { name: present.name.clone(), labels, unit: present.unit.clone() };
+        let first = present.as_origin(present.name.clone());
         let departs = self.name != first.name
             || !self.counts_as(&first)
             || present.algorithm.needs_conversion_to(&self.algorithm);
@@ -34,9 +34,23 @@ impl Limit {
         self
     }
 
+    /// Makes the keys of a new limit derive from its ID, because those of a renamed limit derive from its name.
+    pub(crate) fn keyed_by(mut self, id: LimitId) -> Self {
+        self.origin = Some(Box::new(self.as_origin(LimitName(format!("id/{}", id.0).into()))));
+        self
+    }
+
+    fn as_origin(&self, name: LimitName) -> Origin {
+        Origin { name, labels: self.labels().map(str::to_owned).collect(), unit: self.unit.clone() }
+    }
+
     /// The name from which bucket keys derive.
     pub(crate) fn key_name(&self) -> &LimitName {
         self.origin.as_ref().map_or(&self.name, |origin| &origin.name)
+    }
+
+    pub(crate) fn is_renamed(&self) -> bool {
+        *self.key_name() != self.name
     }
 
     /// Separates a bucket from that of the same label values under the origin's labels or unit, within its shard.
@@ -96,6 +110,10 @@ mod tests {
             let [org, team] = [&["org"], &["team"]].map(|by| edit(&mut limits, by));
             assert!(org != first && team != first && org != team);
             assert_eq!(edit(&mut limits, by), first);
+
+            limits.put(limit("old", by));
+            let keys = limits.matching("app", Costs::of_requests(1), |_| Some("7")).map(|matched| matched.bucket.key);
+            assert!(matches!(Vec::from_iter(keys)[..], [new, old] if new == first.key && old != new));
         }
     }
 }

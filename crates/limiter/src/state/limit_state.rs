@@ -25,7 +25,7 @@ pub(crate) struct LimitState {
     pub(crate) algorithm: Algorithm,
     /// Number of changes of the algorithm since the limit was made.
     pub(crate) generation: u32,
-    /// The most recent changes between compatible algorithms, one per generation, oldest first.
+    /// The most recent changes that kept the usage, one per generation, oldest first.
     changes: Vec<Change>,
     /// The initial arrival time of buckets without a ceiling. Earlier leaders may have spent this far under their
     /// horizon.
@@ -341,11 +341,7 @@ impl LimitState {
             return;
         }
 
-        if self.changes.len() == MAX_CHANGES {
-            self.changes.remove(0);
-        }
-
-        self.changes.push(Change { at: now, from: old });
+        self.note_change(Change { at: now, from: old });
         if let (Some(old), Some(new)) = (old.pace(), new.pace()) {
             // Cap the floor before rescaling, because no bucket can have spent more than the limit ever allowed.
             self.floor = old.rescaled_at(self.floor.min(spent_until), now, new);
@@ -356,6 +352,13 @@ impl LimitState {
         if let Some(home) = shape.home {
             self.rehome_slices(&old, &new, home, now);
         }
+    }
+
+    fn note_change(&mut self, change: Change) {
+        if self.changes.len() == MAX_CHANGES {
+            self.changes.remove(0);
+        }
+        self.changes.push(change);
     }
 
     /// If the window boundaries change, moves the granted units into the new slice that contains the change.

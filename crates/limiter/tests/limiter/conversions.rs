@@ -1,11 +1,11 @@
 //! Tests that usage carries over between token buckets and windows.
 
 use proptest::prelude::*;
-use tollgate_limiter::{Algorithm, Calendar, CalendarUnit, Key, Pace, Quota};
+use tollgate_limiter::{AcquireInput, Algorithm, Calendar, CalendarUnit, Decision, Key, Pace, Quota};
 
 use crate::allowances::{busy, limits, remaining};
 use crate::cluster::key;
-use crate::shard::{Shard, at};
+use crate::shard::{Shard, at, one_unit};
 
 const SECOND: i64 = 1_000_000_000;
 const DAY: i64 = 86_400 * SECOND;
@@ -91,5 +91,28 @@ proptest! {
             let left = shard.peek(key(1)).remaining;
             prop_assert!(admitted + left <= 200 && (has_crashed || admitted + left == 200), "{admitted} and {left}");
         }
+    }
+}
+
+#[test]
+fn a_receipt_refunds_the_units_that_counted_at_the_conversion() {
+    let (bucket, [sliding, ..]) = (paced(10, DAY), windows(10));
+    for (algorithms, converted_at, expected) in [
+        (&[bucket, sliding][..], SECOND, 6),
+        (&[sliding, bucket], SECOND, 6),
+        (&[bucket, sliding, bucket], SECOND, 6),
+        (&[bucket, sliding], DAY / 2, 1),
+        (&[sliding, bucket], DAY / 2, 6),
+        (&[sliding, bucket], DAY + SECOND, 0),
+    ] {
+        let mut shard = Shard::of(algorithms[0], at(0));
+        let (Decision::Admitted(_, receipt), _) = shard.decide(AcquireInput { cost: 6, ..one_unit(key(1)) }) else {
+            panic!("a full bucket admits six units")
+        };
+        shard.now = at(converted_at);
+        algorithms[1..].iter().for_each(|algorithm| assert_eq!(shard.convert(*algorithm), 1));
+        assert!(shard.acquire(key(1), 3).is_ok());
+        assert_eq!(shard.leader.give_back(&shard.state, shard.now, &receipt, 6), expected, "{algorithms:?}");
+        assert_eq!(shard.peek(key(1)).remaining, 7, "{algorithms:?} at {converted_at}");
     }
 }

@@ -93,8 +93,8 @@ pub(super) fn inline_limit(request: &AcquireRequest<'_>, document: &LimitDocumen
 /// Every field of an inline limit except rate and burst, however its period is written.
 fn identity(document: &LimitDocument) -> Option<String> {
     let period_ns = document.per.map_or(Some(MINUTE_NS), |per| per.nanos());
-    let document = LimitDocument { algorithm: Some(document.effective_algorithm()), ..document.clone() };
-    let mut rest = LimitDocument { requests_per_minute: None, rate: None, burst_limit: None, per: None, ..document };
+    let mut rest =
+        LimitDocument { requests_per_minute: None, rate: None, burst_limit: None, per: None, ..document.clone() };
     rest.by.sort();
     serde_json::to_string(&(period_ns, rest)).ok()
 }

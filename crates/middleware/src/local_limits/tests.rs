@@ -42,7 +42,8 @@ fn every_algorithm_is_counted_as_a_node_counts_it() {
     // What is allowed at once, and a second later.
     for (limit, expected) in [
         (json!({"name":"l","rate":5,"per":"1s","burst_limit":10}), (10, 5)),
-        (json!({"name":"l","requests_per_minute":60}), (50, 11)),
+        (json!({"name":"l","requests_per_minute":60}), (50, 10)),
+        (json!({"name":"l","requests_per_minute":60,"burst_limit":60}), (50, 11)),
         (json!({"name":"l","algorithm":"sliding_window","rate":7,"per":"1m"}), (7, 0)),
         (json!({"name":"l","algorithm":"fixed_window","rate":7,"per":"1s"}), (7, 7)),
         (json!({"name":"l","algorithm":"fixed_window","rate":7,"per":"1mo","calendar":"utc"}), (7, 0)),

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use tollgate_api::{AcquireRequest, ExplainedLimit, Explanation, FieldError, Labels};
 use tollgate_limiter::Limit;
 
-use crate::{ApiService, Permissions, inline_limits, to_decide};
+use crate::{ApiService, Permissions, to_decide};
 
 impl ApiService {
     /// Explains a request that has passed [`ApiService::bind`]. `sent` holds its labels from before that call.
@@ -24,8 +24,7 @@ impl ApiService {
         sent: &Labels<'_>,
     ) -> Result<Explanation, FieldError> {
         request.validate()?;
-        let (configured, inline) =
-            (self.node.limits(), inline_limits::convert(permissions, request, self.lanes.guard().permille())?);
+        let (configured, inline) = (self.node.limits(), self.convert_inline(permissions, request)?);
         let request = to_decide(permissions.tenant(), request, &inline, None);
         let matches = request.matching(&configured);
 

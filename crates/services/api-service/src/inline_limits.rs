@@ -26,11 +26,7 @@ impl ApiService {
         request: &AcquireRequest<'_>,
         reserve: Option<ReserveOptions>,
     ) -> Result<Vec<InlineLimit>, NotDecided> {
-        self.admit_shapes(
-            permissions,
-            self.check(convert(permissions, request, self.lanes.guard().permille()))?,
-            reserve,
-        )
+        self.admit_shapes(permissions, self.check(self.convert_inline(permissions, request))?, reserve)
     }
 
     /// Like [`ApiService::inline_limits`], from the JSON of `limit` (an object) or `limits` (an array). `None` stands for any error.
@@ -44,7 +40,7 @@ impl ApiService {
             };
             let request = AcquireRequest { limits, ..AcquireRequest::new("any") };
             request.validate().ok()?;
-            self.admit_shapes(permissions, convert(permissions, &request, permille).ok()?, None).ok()
+            self.admit_shapes(permissions, self.convert_inline(permissions, &request).ok()?, None).ok()
         })
     }
 
@@ -58,7 +54,7 @@ impl ApiService {
         request: &AcquireRequest<'_>,
     ) -> Result<usize, NotDecided> {
         self.check(request.validate())?;
-        let inline = self.check(convert(permissions, request, self.lanes.guard().permille()))?;
+        let inline = self.check(self.convert_inline(permissions, request))?;
         if inline.is_empty() {
             return Err(FieldError::new("limits", NOTHING_TO_RESET).into());
         }
@@ -74,6 +70,25 @@ impl ApiService {
             .buckets()
             .reset_inline(&Request { costs, ..to_decide(permissions.tenant(), request, &inline, None) })
             .await?)
+    }
+
+    /// Converts the inline limits of a request, without counting their shapes.
+    pub(crate) fn convert_inline(
+        &self,
+        permissions: &Permissions,
+        request: &AcquireRequest<'_>,
+    ) -> Result<Vec<InlineLimit>, FieldError> {
+        let permille = self.lanes.guard().permille();
+        if self.node.is_finalized() {
+            return convert(permissions, request, permille);
+        }
+
+        // The nodes of the previous release have another default, and cannot carry usage over to a window.
+        let mut request = request.clone();
+        for limit in request.limit.as_deref_mut().into_iter().chain(&mut request.limits) {
+            limit.algorithm.get_or_insert(tollgate_api::Algorithm::TokenBucket);
+        }
+        convert(permissions, &request, permille)
     }
 
     fn admit_shapes(
@@ -110,8 +125,8 @@ impl ApiService {
     }
 }
 
-/// Converts the inline limits of a request, without counting their shapes. Adaptive limits are scaled to `permille`.
-pub(crate) fn convert(
+/// Converts the inline limits of a request. Adaptive limits are scaled to `permille`.
+fn convert(
     permissions: &Permissions,
     request: &AcquireRequest<'_>,
     permille: u64,
@@ -140,7 +155,7 @@ pub(crate) fn convert(
 }
 
 fn share_buckets(one: &Limit, other: &Limit) -> bool {
-    one.algorithm.kind() == other.algorithm.kind()
+    one.key_kind() == other.key_kind()
         && one.unit == other.unit
         && one.by.iter().all(|label| other.by.contains(label))
         && one.toggle_variant(Key::default()) == other.toggle_variant(Key::default())

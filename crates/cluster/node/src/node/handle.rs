@@ -112,6 +112,8 @@ pub struct Node {
     left: watch::Receiver<bool>,
     failed: watch::Receiver<bool>,
     file: FileStatus,
+    /// True once [`Node::is_finalized`] has been true.
+    was_finalized: AtomicBool,
     /// See [`Startup::checks_region`](crate::Startup::checks_region).
     checks_region: bool,
     runs_scripts: bool,

@@ -21,7 +21,10 @@ pub(super) fn doubt(label: &str, pattern: &str) -> Option<Doubt> {
     let has_known_form = LABELS_OF_KNOWN_FORM.contains(&label);
     let flattened = if label == "endpoint" { flattened_route(pattern) } else { pattern.to_owned() };
     let text = flattened.trim();
-    negation(label, text, has_known_form)
+    let hidden = || Doubt::error("is the hash of a hidden value: read the limit with an admin token");
+    tollgate_text::is_hashed(text)
+        .then(hidden)
+        .or_else(|| negation(label, text, has_known_form))
         .or_else(|| method_and_path(label, pattern))
         .or_else(|| regular_expression(label, text, has_known_form))
         .or_else(|| list(label, text, has_known_form))

@@ -6,8 +6,7 @@ use super::{Applied, Change, ClusterState};
 use crate::NodeId;
 use crate::change::checked;
 use crate::guard::GuardEntry;
-use crate::limit_files::{LimitFile, is_equivalent};
-use crate::version::PREVIOUS_VERSION;
+use crate::limit_files::LimitFile;
 
 impl ClusterState {
     pub(super) fn put(&mut self, limit: &Limit) -> Applied {
@@ -21,7 +20,8 @@ impl ClusterState {
             // An identical limit leaves the version unchanged, so nodes need not reload the limits.
             Some((_, present)) if **present == limit.clone().in_place_of(present) => return Applied::Done,
             Some((_, present)) => {
-                let limit = if self.keeps_origins() { limit.clone().with_origin_in(present) } else { limit.clone() };
+                // The previous version cannot store an origin, and its log entries must keep their effect.
+                let limit = if self.is_finalized() { limit.clone().with_origin_in(present) } else { limit.clone() };
                 self.limits.put(limit);
                 return Applied::Done;
             }
@@ -47,15 +47,13 @@ impl ClusterState {
         rejection.unwrap_or(Applied::Done)
     }
 
-    /// The previous version cannot store an origin, and its log entries must keep their effect.
-    fn keeps_origins(&self) -> bool {
-        self.cluster_version() > PREVIOUS_VERSION
-    }
-
     pub(super) fn apply_file(&mut self, node: NodeId, file: &LimitFile) -> Applied {
-        let Some(changes) = self.files.apply(node, file, &self.limits) else { return Applied::Superseded };
-        if self.keeps_origins() {
-            changes.renamed.iter().for_each(|(old, new)| self.limits.rename(old, new));
+        let is_finalized = self.is_finalized();
+        let Some(changes) = self.files.apply(node, file, &self.limits, is_finalized) else {
+            return Applied::Superseded;
+        };
+        for (old, new) in &changes.renamed {
+            self.limits.rename(old, new);
         }
         for name in &changes.removed {
             self.limits.remove(name);
@@ -151,7 +149,7 @@ impl ClusterState {
     /// Returns whether a limit is as a node's last applied configuration file defines it.
     pub fn enforces_file(&self, node: NodeId, name: &LimitName) -> bool {
         let both = self.in_file(node, name).zip(self.limits.get(name.as_str()));
-        both.is_some_and(|(written, (_, enforced))| is_equivalent(written, enforced))
+        both.is_some_and(|(written, (_, enforced))| written.is_enforced_as(enforced))
     }
 
     /// Returns the limit names in a node's last applied configuration file.

@@ -377,30 +377,23 @@ fn id_of(state: &ClusterState, name: &str) -> Option<tollgate_limiter::LimitId> 
 }
 
 #[test]
-fn a_renamed_limit_keeps_its_id_unless_it_matches_other_requests() {
-    let on = |name, burst, endpoints: &[&str]| {
-        let any_of = endpoints.iter().map(|endpoint| tollgate_limiter::Pattern::new(*endpoint)).collect();
-        let selectors = vec![tollgate_limiter::Selector { label: "endpoint".to_owned(), any_of }];
-        Limit { selectors, ..limit(name, burst) }
-    };
-    for (after, is_kept) in [
-        (on("b", 1, &["search"]), true),
-        (on("b", 2, &["search"]), true),
-        (on("b", 1, &["search", "find"]), true),
-        (on("b", 1, &["s*"]), true),
-        (on("b", 1, &["export"]), false),
-    ] {
-        let mut state = founded([1, 2]);
-        for node in [1, 2] {
-            state.apply(&file(node, &[on("a", 1, &["search"])]));
-        }
-        let id = id_of(&state, "a");
-        for node in [1, 2] {
-            state.apply(&file(node, std::slice::from_ref(&after)));
-            assert_eq!((id_of(&state, "a"), id_of(&state, "b") == id), (None, is_kept), "{after:?}");
-            assert!(state.enforces_file(node, &after.name));
-        }
+fn a_renamed_limit_keeps_its_id_and_is_audited_as_an_edit() {
+    let mut state = founded([1, 2]);
+    for node in [1, 2] {
+        state.apply(&file(node, &[limit("a", 1)]));
     }
+    let id = id_of(&state, "a");
+    for node in [1, 2] {
+        let author = Author { name: "ann".to_owned(), address: None, token: None };
+        let change = Change::ApplyFile(node, vec![limit("b", 2)].into());
+        state.apply(&new(Change::Signed(Box::new(Signed { author, at_ms: 1, change }))));
+        assert_eq!((id_of(&state, "a"), id_of(&state, "b")), (None, id));
+        assert!(state.enforces_file(node, &limit("b", 2).name));
+    }
+
+    let [entry] = Vec::from_iter(state.audit().entries())[..] else { panic!("{:?}", state.audit()) };
+    let AuditEvent::Limit { before: Some(before), after: Some(after), .. } = &entry.event else { panic!("{entry:?}") };
+    assert_eq!([before.name.as_str(), after.name.as_str()], ["a", "b"]);
 }
 
 #[test]

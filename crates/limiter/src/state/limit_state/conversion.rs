@@ -5,10 +5,9 @@
 //! - The units that count at the change count as spent at that instant, rounded up.
 //! - Units that a crash has cost every bucket stay common to all: a floor becomes a lost allowance, and the reverse.
 //! - The leader converts its memory by the same [`Conversion`], so grants that covered the usage still do.
-//! - Earlier receipts are not refunded.
 
 use super::allowance::owner;
-use super::{Granted, LimitState};
+use super::{Change, Granted, LimitState};
 use crate::gcra::Ticks;
 use crate::state::command::LimitSpec;
 use crate::window::{Slice, SliceGrant, SliceGrants};
@@ -60,10 +59,11 @@ impl LimitState {
             (Granted::Ceilings(_) | Granted::Permits(_), _) => return,
         };
 
-        self.change(shape, now);
-        if !Planted::ConversionForgetsUsage.is_made() {
-            (self.granted, self.floor, self.spent_before) = (granted, floor, floor);
-        }
+        let from = std::mem::replace(&mut self.algorithm, shape.algorithm);
+        self.generation += 1;
+        self.note_change(Change { at: now, from });
+        (self.floor, self.spent_before) = (floor, floor);
+        self.granted = if Planted::ConversionForgetsUsage.is_made() { Granted::none(&self.algorithm) } else { granted };
     }
 
     fn as_ceilings(&self, slices: &Table<SliceGrants>, conversion: Conversion) -> Granted {

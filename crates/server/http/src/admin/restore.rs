@@ -15,8 +15,8 @@ use tollgate_api::{BackupProvider, FieldError, Problem, RestoreAnswer, Secret};
 use tollgate_api_service::{ApiService, ProviderSecrets, SecretError};
 use tollgate_auth::ENDED_SESSION;
 use tollgate_config::{
-    ConfiguredProvider, document_from_limit, document_from_provider, limit_from_document, provider_from_document,
-    proxy_credentials, route_from_document,
+    ConfiguredProvider, document_from_limit, document_from_provider, provider_from_document, proxy_credentials,
+    route_from_document,
 };
 use tollgate_limiter::{Limit, Limits};
 use tollgate_llm::{MAX_PROVIDERS, MAX_ROUTES, Route, StoredKey};
@@ -25,6 +25,7 @@ use tollgate_node::{ChangeError, Definitions, MAX_LIMITS, SizeBounds};
 use self::reissue::NewToken;
 use super::backup;
 use crate::body::Raw;
+use crate::limits::definitions::Reading;
 use crate::limits::size_bounds;
 use crate::limits::usage_losses::UsageGuard;
 use crate::llm::provider_changes::refused;
@@ -71,7 +72,8 @@ pub(crate) async fn post(
 
     // A stored backup may list ended sessions as tokens.
     backup.tokens.retain(|token| !token.id.starts_with(ENDED_SESSION));
-    let limits = each("limits", &backup.limits, |limit| &limit.name, limit_from_document)?;
+    let (reading, enforced) = (Reading::whole(api_service.node()), api_service.node().limits());
+    let limits = each("limits", &backup.limits, |limit| &limit.name, |limit| reading.limit(&enforced, limit.clone()))?;
     let providers =
         each("providers", &backup.providers, |entry| &entry.provider.id, |entry| read_provider(&api_service, entry))?;
     let routes = each("routes", &backup.routes, |route| &route.name, route_from_document)?;

@@ -7,10 +7,11 @@ use axum::extract::State;
 use axum::http::header::ETAG;
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
+use futures::FutureExt;
 use tollgate_api::{FieldError, LimitDocument, LimitList, Problem};
 use tollgate_api_service::{ApiService, Permissions};
 use tollgate_config::{document_from_limit, limit_from_document};
-use tollgate_limit_spec::{check_meaning, check_replaces, completed_edit, doubts};
+use tollgate_limit_spec::{check_meaning, check_replaces, completed_edit, doubts, is_whole_definition};
 use tollgate_limiter::{Algorithm, Limit, LimitName, Limits};
 use tollgate_node::{ChangeError, Node};
 
@@ -71,7 +72,7 @@ fn unknown(name: &str) -> ProblemResponse {
 
 /// How a document is read for a limit that exists.
 #[derive(Clone, Copy)]
-pub(super) struct Reading {
+pub(crate) struct Reading {
     /// True if the document is a whole definition, even without `prefix`, `match` and `by`.
     is_whole: bool,
     /// False while the shards cannot convert a token bucket's usage to a window.
@@ -84,11 +85,17 @@ impl Reading {
         let [replace] = parameters.only(["replace"])?;
         let is_whole = replace.map_or(Ok(false), |text| text.parse());
         let is_whole = is_whole.map_err(|_| bad_field("replace", "must be true or false"))?;
-        Ok(Self { is_whole, is_finalized: node.is_finalized() })
+        Ok(Self { is_whole, ..Self::whole(node) })
     }
 
-    /// Converts the edit of a limit.
-    fn edit(self, mut document: LimitDocument, present: &Limit) -> Result<Limit, FieldError> {
+    /// Reads every document as a whole definition.
+    pub(crate) fn whole(node: &Node) -> Self {
+        Self { is_whole: true, is_finalized: node.is_finalized() }
+    }
+
+    /// Converts a document that creates or edits one of `limits`.
+    pub(crate) fn limit(self, limits: &Limits, mut document: LimitDocument) -> Result<Limit, FieldError> {
+        let Some((_, present)) = limits.get(&document.name) else { return limit_from_document(&document) };
         if !self.is_finalized && matches!(present.algorithm, Algorithm::TokenBucket(_)) {
             document.algorithm.get_or_insert(tollgate_api::Algorithm::TokenBucket);
         }
@@ -107,10 +114,7 @@ impl Reading {
 /// Returns the limit that saving `document` would add to `limits`.
 pub(super) fn resolve(limits: &Limits, document: LimitDocument, reading: Reading) -> Result<Limit, FieldError> {
     let present = limits.get(&document.name).map(|(_, present)| &**present);
-    let limit = match present {
-        Some(present) => reading.edit(document, present)?,
-        None => limit_from_document(&document)?,
-    };
+    let limit = reading.limit(limits, document)?;
     check_meaning(&limit, present)?;
 
     // The name of a limit that has been deleted since must not prevent an edit, least of all a ban.
@@ -202,12 +206,18 @@ pub(crate) async fn put(
     Json(document): Json<LimitDocument>,
 ) -> Result<Response, ProblemResponse> {
     let (reading, document) = (Reading::of(api_service.node(), parameters)?, named(document, &name)?);
-    let limit = resolve(&api_service.node().limits(), document, reading).map_err(Problem::from)?;
-    UsageGuard::of(&headers)?.check(api_service.node(), &limit, "")?;
-    let (mut document, warnings) = (document_from_limit(&limit), warnings(api_service.node(), &limit));
-    let put = |condition| api_service.node().limit_admin().put_if(limit.clone(), condition);
-    let created =
-        conditionally(api_service.node(), &limit.name, &headers, put).await?.map_err(|error| change_problem(&error))?;
+    let (node, guard) = (api_service.node(), UsageGuard::of(&headers)?);
+    let present = node.limits().get(&name).map(|(_, present)| Arc::clone(present));
+    let is_relative = !reading.is_whole && present.is_some_and(|present| !is_whole_definition(&document, &present));
+    let put = |condition| async {
+        let limit = resolve(&node.limits(), document.clone(), reading)?;
+        guard.check(node, &limit, "")?;
+        let warnings = warnings(node, &limit);
+        Ok(node.limit_admin().put_if(limit.clone(), condition).await.map(|created| (limit, warnings, created)))
+    };
+    let saved = conditionally(node, &name, (&headers, is_relative), put).await?;
+    let (limit, warnings, created) = saved.map_err(|error| change_problem(&error))?;
+    let mut document = document_from_limit(&limit);
 
     // If the set of `by` labels is unchanged, the stored limit keeps their original order.
     let mut tag = entity_tag(&document);
@@ -241,8 +251,8 @@ pub(crate) async fn delete(
     headers: HeaderMap,
 ) -> Result<StatusCode, ProblemResponse> {
     let known = LimitName::new(name.as_str()).map_err(|_| unknown(&name))?;
-    let delete = |condition| api_service.node().limit_admin().delete_if(known.clone(), condition);
-    let deleted = conditionally(api_service.node(), &known, &headers, delete).await?;
+    let delete = |condition| api_service.node().limit_admin().delete_if(known.clone(), condition).map(Ok);
+    let deleted = conditionally(api_service.node(), &name, (&headers, false), delete).await?;
     deleted.map_err(|error| match error {
         ChangeError::UnknownLimit => unknown(&name),
         error => change_problem(&error).into(),

@@ -15,7 +15,7 @@ use crate::respond::problem;
 static TURN: Mutex<()> = Mutex::const_new(());
 
 /// Attempts of a change whose limit another change has replaced, while its conditions still hold.
-const ATTEMPTS: u32 = 8;
+const ATTEMPTS: u32 = 64;
 
 /// Returns the entity tag of a definition, which is the same on every node.
 pub(super) fn entity_tag(document: &LimitDocument) -> String {
@@ -24,21 +24,20 @@ pub(super) fn entity_tag(document: &LimitDocument) -> String {
 }
 
 /// Runs `change` if the request's conditions hold. It must pass its argument on to the metadata leader, which rejects
-/// the change if another one has come first.
-pub(super) async fn conditionally<T, F: Future<Output = Result<T, ChangeError>>>(
+/// the change if another one has come first. A change that `is_relative` to the present definition always needs that.
+pub(super) async fn conditionally<T, F: Future<Output = Result<Result<T, ChangeError>, Problem>>>(
     node: &Node,
-    name: &LimitName,
-    headers: &HeaderMap,
+    name: &str,
+    (headers, is_relative): (&HeaderMap, bool),
     change: impl Fn(Option<Unchanged>) -> F,
 ) -> Result<Result<T, ChangeError>, Problem> {
-    if !headers.contains_key(IF_MATCH) && !headers.contains_key(IF_NONE_MATCH) {
-        return Ok(change(None).await);
-    }
+    let is_conditional = is_relative || headers.contains_key(IF_MATCH) || headers.contains_key(IF_NONE_MATCH);
+    let Some(name) = LimitName::new(name).ok().filter(|_| is_conditional) else { return change(None).await };
     let _turn = TURN.lock().await;
     for _ in 0..ATTEMPTS {
         let limit = node.limits().get(name.as_str()).map(|(_, limit)| Limit::clone(limit));
         check(name.as_str(), limit.as_ref(), headers)?;
-        match change(Some(Unchanged { name: name.clone(), limit })).await {
+        match change(Some(Unchanged { name: name.clone(), limit })).await? {
             Err(ChangeError::Superseded) => {}
             changed => return Ok(changed),
         }

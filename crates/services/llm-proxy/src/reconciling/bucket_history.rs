@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use tollgate_api_service::TOKEN_LABEL;
-use tollgate_limiter::{Algorithm, Limit, Region};
+use tollgate_limiter::{Algorithm, Limit, LimitName, Region};
 use tollgate_node::{AuditEntry, AuditEvent, BucketCorrection, BucketName};
 
 /// The past of one bucket. Times are Unix milliseconds.
@@ -26,10 +26,19 @@ impl BucketHistory {
         (limit, bucket): (&Limit, &BucketName),
         window_ms: i64,
     ) -> Self {
-        let mut entries = entries.peekable();
-        let evicted_until_ms = entries.peek().filter(|oldest| oldest.number > 1).map(|oldest| oldest.at_ms);
+        let entries = Vec::from_iter(entries);
+        let evicted_until_ms = entries.first().filter(|oldest| oldest.number > 1).map(|oldest| oldest.at_ms);
         let (mut history, mut tokens) =
             (Self { complete_since_ms: evicted_until_ms, ..Self::default() }, BTreeSet::new());
+
+        // Each entry has the name that the limit had at its time.
+        let mut limit = limit.clone();
+        for (old, new) in entries.iter().rev().filter_map(|entry| rename(&entry.event)) {
+            if *new == limit.name {
+                limit.name = old.clone();
+            }
+        }
+
         for AuditEntry { at_ms, event, .. } in entries {
             let emptied = Self { emptied_ms: Some(*at_ms), complete_since_ms: Some(*at_ms), freed: 0 };
             match event {
@@ -39,15 +48,18 @@ impl BucketHistory {
                     history = Self { complete_since_ms: (!is_first).then_some(*at_ms), ..emptied };
                 }
                 AuditEvent::Limit { before: Some(before), after, .. }
-                    if changes_counting(limit, before, after.as_deref()) =>
+                    if changes_counting(&limit, before, after.as_deref()) =>
                 {
                     history.complete_since_ms = history.complete_since_ms.max(Some(*at_ms));
                 }
-                AuditEvent::Reset(other) if is_same(limit, bucket, other) => history = emptied,
-                AuditEvent::Corrected(noted) if *at_ms >= window_ms && is_same(limit, bucket, &noted.bucket) => {
+                AuditEvent::Reset(other) if is_same(&limit, bucket, other) => history = emptied,
+                AuditEvent::Corrected(noted) if *at_ms >= window_ms && is_same(&limit, bucket, &noted.bucket) => {
                     history.correct(noted);
                 }
                 _ => {}
+            }
+            if let Some((_, new)) = rename(event).filter(|(old, _)| **old == limit.name) {
+                limit.name = new.clone();
             }
         }
         history
@@ -59,6 +71,12 @@ impl BucketHistory {
         // Beyond what operators have added, a reconciliation frees only reservations that the ledger never had.
         self.freed = if ledger.is_some() { freed.min(self.freed.max(0)) } else { freed };
     }
+}
+
+/// Returns the old and the new name, if the event renamed a limit.
+fn rename(event: &AuditEvent) -> Option<(&LimitName, &LimitName)> {
+    let AuditEvent::Limit { name, before: Some(before), .. } = event else { return None };
+    (before.name != *name).then_some((&before.name, name))
 }
 
 /// Returns whether a limit counts only the calls of tokens that are not among the earlier `tokens`.
@@ -85,7 +103,32 @@ fn changes_counting(limit: &Limit, before: &Limit, after: Option<&Limit>) -> boo
 
 fn is_same(limit: &Limit, one: &BucketName, other: &BucketName) -> bool {
     let key = |bucket: &BucketName| limit.key(&bucket.prefix, |label| bucket.labels.get(label).map(String::as_str));
-    one.limit == other.limit
+    other.limit == limit.name.as_str()
         && key(one) == key(other)
         && one.labels.get(Region::LABEL) == other.labels.get(Region::LABEL)
+}
+
+#[cfg(test)]
+mod tests {
+    use tollgate_node::Author;
+
+    use super::*;
+
+    #[test]
+    fn a_renamed_limit_keeps_its_history() {
+        let named = |name| LimitName::new(name).expect("a valid name");
+        let limit = |name| Box::new(Limit::new(named(name), Algorithm::Concurrency { permits: 1, ttl_ns: 1 }));
+        let bucket = |name: &str| BucketName { limit: name.to_owned(), prefix: "llm".to_owned(), labels: [].into() };
+        let events = [
+            AuditEvent::Limit { name: named("old"), before: None, after: Some(limit("old")) },
+            AuditEvent::Reset(bucket("old")),
+            AuditEvent::Limit { name: named("new"), before: Some(limit("old")), after: Some(limit("new")) },
+            AuditEvent::Limit { name: named("old"), before: None, after: Some(limit("old")) },
+        ];
+        let author = Author { name: "ann".to_owned(), address: None, token: None };
+        let entry = |(event, number)| AuditEntry { number, at_ms: number as i64, author: author.clone(), event };
+        let entries: Vec<_> = events.into_iter().zip(1..).map(entry).collect();
+        let emptied_ms = |name| BucketHistory::read(entries.iter(), (&limit(name), &bucket(name)), 0).emptied_ms;
+        assert_eq!(["new", "old"].map(emptied_ms), [Some(2), Some(4)]);
+    }
 }

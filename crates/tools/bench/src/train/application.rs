@@ -31,7 +31,7 @@ log: {filter: error}
 limits:
   - {name: search, match: {endpoint: 'search/*', tier: gold}, by: [user], rate: 20, per: 1s}
   - {name: network, match: {endpoint: 'search/*'}, by: [ip/24], rate: 100000, per: 1m, algorithm: sliding_window}
-  - {name: tokens, match: {endpoint: summarize}, by: [user], unit: tokens, rate: 100000000, per: 1h}
+  - {name: tokens, match: {endpoint: summarize}, by: [user], unit: tokens, rate: 100000000, per: 1h, algorithm: token_bucket}
   - {name: exports, match: {endpoint: export}, by: [user], algorithm: concurrency, burst_limit: 100}
 ";
 

@@ -67,9 +67,10 @@ impl Node {
     /// Keeps the file's token buckets until the shards can convert their usage to windows.
     fn with_earlier_algorithms(&self, LimitFile { limits, modified_ms }: LimitFile) -> LimitFile {
         self.meta.state().read(|state| {
-            let earlier = |limit: Limit| match state.in_file(self.me, &limit.name) {
-                Some(recorded) => with_earlier_algorithm(limit, recorded),
-                None => limit,
+            let earlier = |limit: Limit| {
+                let enforced = state.limits().get(limit.name.as_str()).map(|(_, enforced)| &**enforced);
+                let stored = state.in_file(self.me, &limit.name).or(enforced);
+                stored.into_iter().fold(limit, with_earlier_algorithm)
             };
             LimitFile { limits: limits.into_iter().map(earlier).collect(), modified_ms }
         })

@@ -3,6 +3,7 @@
 //! A node's first file replaces no limit, but it creates missing ones, which an operator may have deleted. So a joiner
 //! omits those from every file that it applies, until they are edited. It continues to do so after a recovery.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use tollgate_limiter::Limit;
@@ -28,7 +29,8 @@ impl Node {
         for limit in ignored.iter().filter(|limit| self.lacks(limit)) {
             tracing::warn!(limit = %limit.name, "ignoring a configured limit that the cluster did not have when this node joined; create it through the API, or edit it and reload");
         }
-        file.limits.retain(|limit| !ignored.contains(limit));
+        let ignored: BTreeSet<_> = ignored.iter().map(|limit| &limit.name).collect();
+        file.limits.retain(|limit| !ignored.contains(&limit.name));
         Ok(())
     }
 
@@ -36,7 +38,8 @@ impl Node {
         let storage = &*self.environment.storage;
         let before = IgnoredLimits::load(storage)?;
         let is_joining = self.meta.has_joined() && !self.meta.state().read(|state| state.has_file_of(self.me));
-        let was_ignored = |limit: &Limit| before.0.iter().any(|stored| is_unedited(stored, limit));
+        let by_name: BTreeMap<_, _> = before.0.iter().map(|stored| (&stored.name, stored)).collect();
+        let was_ignored = |limit: &Limit| by_name.get(&limit.name).is_some_and(|stored| is_unedited(stored, limit));
         let is_ignored = |limit: &&Limit| was_ignored(limit) || is_joining && self.lacks(limit);
         let ignored = IgnoredLimits(configured.iter().filter(is_ignored).cloned().collect());
 

@@ -40,7 +40,10 @@ mod tests {
     #[test]
     fn a_list_is_split_only_beyond_the_maximum_size() {
         for (max_bytes, expected) in [(5, &[5][..]), (2, &[2, 2, 1]), (0, &[1; 5])] {
-            assert_eq!(Vec::from_iter(parts(&[7_u8; 5], max_bytes).into_iter().map(<[u8]>::len)), expected);
+            assert_eq!(
+                Vec::from_iter(parts(&[7_u8; 5], max_bytes * encode(&7_u8).len()).into_iter().map(<[u8]>::len)),
+                expected
+            );
         }
     }
 }

@@ -153,6 +153,7 @@ impl Node {
             left,
             failed: failure_of([supervisor_end, meta_end]),
             file: FileStatus::default(),
+            was_finalized: false.into(),
             has_recovered: AtomicBool::new(false),
             heartbeat,
             quorums,

@@ -1,6 +1,7 @@
 //! Raises the cluster version once every member runs this release.
 
 use std::sync::Weak;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::{join, join_all};
@@ -28,7 +29,11 @@ impl Node {
 
     /// Returns whether the cluster has this release's version, so that no node can be rolled back.
     pub fn is_finalized(&self) -> bool {
-        self.cluster_version() >= CLUSTER_VERSION
+        // The version never falls, so requests need not lock the metadata after the rise.
+        if !self.was_finalized.load(Ordering::Relaxed) && self.meta.state().read(|state| state.is_finalized()) {
+            self.was_finalized.store(true, Ordering::Relaxed);
+        }
+        self.was_finalized.load(Ordering::Relaxed)
     }
 
     /// Waits a few seconds for the version to rise. Returns `false` if it already has.

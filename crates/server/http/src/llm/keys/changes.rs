@@ -233,10 +233,8 @@ async fn revoke_tokens(api_service: &ApiService, present: &Definitions, name: &s
 }
 
 async fn put_limits(api_service: &ApiService, limits: Vec<Limit>) -> Result<(), ChangeError> {
-    for limit in limits {
-        api_service.node().limit_admin().put(limit.clone()).await?;
-        api_service.telemetry().know_one(&limit);
-    }
+    api_service.node().limit_admin().put_all(&limits).await?;
+    limits.iter().for_each(|limit| api_service.telemetry().know_one(limit));
     Ok(())
 }
 
