@@ -3,6 +3,7 @@
 //! `recorder/record.py` writes the fixtures in `tests/fixtures`. Each guard reads the recorded and the current version of
 //! an interface in the same way, and reports what was removed, changed or made required. Additions pass.
 
+mod anonymous_clients;
 mod checksums;
 mod command_line;
 mod configuration;

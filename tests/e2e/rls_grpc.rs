@@ -10,7 +10,7 @@ use hyper::client::conn::http2::{SendRequest, handshake};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::json;
 use tokio::net::TcpStream;
-use tollgate_test_support::node::Node;
+use tollgate_test_support::node::{Home, Node};
 
 use crate::rls::start;
 
@@ -101,4 +101,13 @@ async fn the_port_has_its_own_anonymous_access() {
     let closed = start("auth: {anonymous: []}");
     assert_eq!(call(&connect(&closed).await, "none", framed(MESSAGE)).await, "16");
     assert_eq!(closed.get("/v1/limits").await.status, 200);
+}
+
+#[tokio::test]
+async fn a_node_on_a_network_requires_a_token_on_this_port_too() {
+    let node = Home::with_config("{rls: '127.0.0.1:0', resp: '0.0.0.0:0'}").start();
+    let connection = connect(&node).await;
+    let token = std::fs::read_to_string(node.home.data().join("admin.token")).expect("the first token is saved");
+    assert_eq!(call(&connection, "none", framed(MESSAGE)).await, "16");
+    assert_eq!(call(&connection, token.trim(), framed(MESSAGE)).await, "OK");
 }

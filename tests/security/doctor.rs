@@ -24,7 +24,7 @@ async fn following_the_advice_removes_the_findings() {
 
     let text = run(&url, "doctor", 1);
     assert!(text.contains("error (certificates): node 1: `tls.cert_file` expired"), "{text}");
-    assert!(text.contains("warning (access): node 1: open to the network without a token: acquire, read"), "{text}");
+    assert!(!text.contains("(access)"), "{text}");
 
     // A single node always has warnings.
     let strict = || run(&url, "doctor --strict", 1);
@@ -32,7 +32,18 @@ async fn following_the_advice_removes_the_findings() {
     until("the old key is reported", patience, async || strict().contains("does not match")).await;
 
     fs::copy(&renewed.key, key).expect("it is replaced");
-    run(&url, "tokens create --name admin --scope admin", 0);
-    let is_fixed = |text: String| !text.contains("(certificates)") && !text.contains("(access)");
-    until("both findings are gone", patience, async || is_fixed(strict())).await;
+    until("the finding is gone", patience, async || !strict().contains("(certificates)")).await;
+}
+
+#[test]
+fn anonymous_access_on_a_network_is_reported() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let node = Single::start(
+        "0.0.0.0:0",
+        &folder.path().join("data"),
+        &[("TOLLGATE_AUTH", "{anonymous: [acquire, read]}")],
+        5,
+    );
+    let text = run(&node.url, "doctor --strict", 1);
+    assert!(text.contains("warning (access): node 1: open to the network without a token: acquire, read"), "{text}");
 }

@@ -4,6 +4,7 @@ mod browsers;
 mod certificates;
 mod console;
 mod doctor;
+mod first_token;
 mod https;
 mod intruder;
 mod isolation;

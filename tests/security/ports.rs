@@ -28,14 +28,14 @@ fn start_with_tls(folder: &Path, cert: &Path, key: &Path) -> Single {
 }
 
 #[tokio::test]
-async fn any_exposed_port_ends_anonymous_admin_access() {
+async fn any_exposed_port_ends_anonymous_access() {
     for variable in ["TOLLGATE_RESP", "TOLLGATE_RLS"] {
         let folder = tempfile::tempdir().expect("a temporary directory");
         let node = Single::start("127.0.0.1:0", &folder.path().join("data"), &[(variable, "0.0.0.0:0")], 8);
-        assert!(node.greeting.contains("Any client that can reach 0.0.0.0:"), "{}", node.greeting);
+        assert!(node.greeting.contains("/data/admin.token"), "{}", node.greeting);
 
         let change = client().delete(format!("{}/v1/limits/pro", node.url)).send_checked().await.expect("a response");
-        assert_eq!(change.status(), 403);
+        assert_eq!(change.status(), 401);
     }
 }
 

@@ -165,20 +165,15 @@ async fn a_bound_token_reads_only_the_limits_that_its_requests_can_match() {
 async fn a_node_on_a_network_can_be_changed_only_by_a_token() {
     let folder = tempfile::tempdir().expect("a folder can be made");
     let data = folder.path().join("data");
-    let node = Single::start("0.0.0.0:0", &data, &[], 10);
+    let node = Single::start("0.0.0.0:0", &data, &[], 7);
     let limit = || json!({"match": {"endpoint": "e"}, "rate": 5, "per": "1h"});
-    assert_eq!(send(&node.url, &[], Method::POST, "/v1/acquire", one()).await.status, 200);
-    assert_eq!(send(&node.url, &[("api-key", "sk-1")], Method::GET, "/v1/limits", Value::Null).await.status, 200);
-    let refused = send(&node.url, &[], Method::PUT, "/v1/limits/a", limit()).await;
-    assert_eq!(refused.status, 403);
-    assert!(refused.body["detail"].as_str().is_some_and(|detail| detail.contains("tollgate tokens create")));
+    assert_eq!(send(&node.url, &[("api-key", "sk-1")], Method::GET, "/v1/limits", Value::Null).await.status, 401);
+    assert_eq!(send(&node.url, &[], Method::PUT, "/v1/limits/a", limit()).await.status, 401);
 
-    // The node says how, in one command.
-    let told =
-        node.greeting.lines().find_map(|line| line.trim().strip_prefix("tollgate tokens create ")).expect("it is told");
-    let output = tollgate().args(["tokens", "create"]).args(told.split(' ')).output().expect("the binary starts");
-    let admin = String::from_utf8(output.stdout.clone()).expect("it is text");
-    assert!(admin.starts_with("tg_"), "{output:?}");
+    // The node says where the first token is, and does not print it.
+    let (_, file) = node.greeting.split_once("The first admin token is in ").expect("the location is printed");
+    let admin = fs::read_to_string(file.trim()).expect("the token was saved");
+    assert!(!node.greeting.contains(admin.trim()) && !node.log().contains(admin.trim()));
     let bearer = format!("Bearer {}", admin.trim());
     assert_eq!(send(&node.url, &[("authorization", &bearer)], Method::PUT, "/v1/limits/a", limit()).await.status, 201);
     assert_eq!(send(&node.url, &[], Method::POST, "/v1/acquire", one()).await.status, 401);

@@ -67,12 +67,13 @@ Exit code: 0 success, 1 the node at --url is not ready or `wait` has timed out, 
 
 pub(super) const TOKENS_EXAMPLES: &str = "\
 Examples:
-  tollgate tokens create --name admin --scope admin --url unix:tollgate-data/admin.sock  # the first token
+  tollgate tokens create --name admin --scope admin --url unix:tollgate-data/admin.sock  # needs no token
   tollgate tokens create --name ci --scope acquire --expires 90d
   tollgate tokens list
   tollgate tokens revoke 4kYb1xQz7LmN
 
-The first admin token ends the default anonymous access. Pass it to later commands in TOLLGATE_TOKEN.
+A node on a network address saves the first admin token as admin.token in its data directory. On loopback, the first
+admin token that you create ends anonymous access. Pass a token to later commands in TOLLGATE_TOKEN.
 
 Exit code: 0 success, 2 error";
 

@@ -5,12 +5,10 @@ use crate::{Scope, Scopes, Tokens};
 /// Permissions of a client that has no token.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum AnonymousAccess {
-    /// The configured scopes, regardless of which tokens exist.
+    /// These scopes, regardless of which tokens exist. By default, a node on a network address opens none.
     Always(Scopes),
     /// Full access until the first admin token is created. For nodes that listen only on loopback.
     OnLoopback,
-    /// The `acquire` and `read` scopes, until the first admin token is created.
-    OnNetwork,
 }
 
 impl AnonymousAccess {
@@ -18,9 +16,8 @@ impl AnonymousAccess {
     pub fn scopes(self, tokens: &Tokens) -> Scopes {
         match self {
             Self::Always(scopes) => scopes,
-            Self::OnLoopback | Self::OnNetwork if tokens.is_closed() => Scopes::NONE,
+            Self::OnLoopback if tokens.is_closed() => Scopes::NONE,
             Self::OnLoopback => Scopes::from_iter([Scope::Admin]),
-            Self::OnNetwork => Scopes::from_iter([Scope::Acquire, Scope::Read]),
         }
     }
 
@@ -40,7 +37,7 @@ mod tests {
     #[test]
     fn a_node_is_open_until_there_is_a_token_for_changes() {
         let mut tokens = Tokens::default();
-        let mut check = |scope: Option<Scope>, expected: [&[Scope]; 3]| {
+        let mut check = |scope: Option<Scope>, expected: [&[Scope]; 2]| {
             if let Some(scope) = scope {
                 let text = Credential::generate(|| scope as u128);
                 let credential = Credential::parse(&text).expect("it is one");
@@ -48,13 +45,13 @@ mod tests {
                 tokens.add(credential.id, Token::new(String::new(), scopes, 0, &credential, &TokenKey::new(&[0; 32])));
             }
             let always = AnonymousAccess::Always(Scopes::from_iter([Scope::Acquire]));
-            let open = [AnonymousAccess::OnLoopback, AnonymousAccess::OnNetwork, always];
+            let open = [AnonymousAccess::OnLoopback, always];
             let open = open.map(|access| access.scopes(&tokens).iter().collect::<Vec<_>>());
             assert_eq!(open, expected.map(<[_]>::to_vec), "with a token for {scope:?}");
         };
-        let open = [&[Scope::Admin][..], &[Scope::Acquire, Scope::Read], &[Scope::Acquire]];
+        let open = [&[Scope::Admin][..], &[Scope::Acquire]];
         check(None, open);
         check(Some(Scope::Acquire), open);
-        check(Some(Scope::Admin), [&[], &[], &[Scope::Acquire]]);
+        check(Some(Scope::Admin), [&[], &[Scope::Acquire]]);
     }
 }

@@ -21,4 +21,4 @@ pub use failures::FailedAttempts;
 pub use scope::{Scope, Scopes};
 pub use session::{SESSION_LIFETIME_MS, Session, SessionKey};
 pub use token::Token;
-pub use tokens::{ENDED_SESSION, MAX_TOKENS, Rejection, Tokens};
+pub use tokens::{ENDED_SESSION, FIRST_TOKEN_ID, MAX_TOKENS, Rejection, Tokens};

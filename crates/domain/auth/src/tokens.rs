@@ -10,6 +10,9 @@ use crate::{Credential, Scope, Session, Token, TokenKey};
 /// Maximum number of tokens in a cluster.
 pub const MAX_TOKENS: usize = 10_000;
 
+/// The ID of the admin token that a node or a deployment generates for a new cluster.
+pub const FIRST_TOKEN_ID: &str = "FirstAdmin00";
+
 /// Starts the ID of an entry that records the end of a browser session. No credential can name such an entry, and it
 /// has no scopes. As a token, it reaches every node before the sign-out returns.
 pub const ENDED_SESSION: &str = "session/";
@@ -62,6 +65,13 @@ impl Tokens {
     /// Returns whether an admin token has ever existed.
     pub fn is_closed(&self) -> bool {
         self.is_closed
+    }
+
+    /// Returns whether an operator has created or used an admin token. The generated first one alone does not show that.
+    pub fn is_administered(&self) -> bool {
+        let is_untouched = |(id, token): (&str, &Token)| id == FIRST_TOKEN_ID && token.last_used_ms.is_none();
+        let mut admins = self.iter().filter(|(_, token)| token.scopes.allow(Scope::Admin));
+        self.is_closed && !(self.has(FIRST_TOKEN_ID) && admins.all(is_untouched))
     }
 
     /// All tokens with their ids.
@@ -178,6 +188,20 @@ mod tests {
         assert_eq!(tokens.judge(&forged, &key(), 0), Err(Rejection::Unknown), "{forged}");
         assert!(tokens.revoke(&id) && !tokens.revoke(&id));
         assert_eq!(tokens.judge(&text, &key(), 0), Err(Rejection::Unknown));
+    }
+
+    #[test]
+    fn a_generated_first_token_counts_as_administration_once_it_is_touched() {
+        let mut generated = Tokens::default();
+        assert!(!generated.is_administered());
+        add(&mut generated, &Credential::regenerate(FIRST_TOKEN_ID, || 7).expect("a valid ID"), Scope::Admin, None);
+        assert!(generated.is_closed() && !generated.is_administered());
+
+        let [mut used, mut revoked, mut joined] = [(); 3].map(|()| generated.clone());
+        used.note_use(FIRST_TOKEN_ID, 1);
+        revoked.revoke(FIRST_TOKEN_ID);
+        add(&mut joined, &credential(3), Scope::Admin, None);
+        assert!([used, revoked, joined].iter().all(Tokens::is_administered));
     }
 
     #[test]

@@ -10,7 +10,7 @@ use tollgate_auth::{Scope, Scopes};
 /// The scopes that are open to clients without an API token.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub enum Auth {
-    /// Until an admin token exists, all scopes are open on loopback, and `acquire` and `read` on other addresses.
+    /// On loopback, all scopes are open until an admin token exists. On any other address, none is.
     #[default]
     ByAddress,
     /// These scopes are always open. `auth: none` opens all scopes.

@@ -59,8 +59,8 @@ pub(super) struct Document {
     /// Export of the audit trail, which records administrative changes to the cluster.
     pub(super) audit: Audit,
     /// Access for clients without an API token. `none` opens all scopes, and `{anonymous: [acquire, read]}` opens the
-    /// listed scopes. If omitted, a node whose client ports are all on loopback opens all scopes, and any other node
-    /// opens `acquire` and `read`, until the first admin token is created. `resp` and `rls` can set their own.
+    /// listed scopes. If omitted, a node whose client ports are all on loopback opens all scopes until the first admin
+    /// token is created, and any other node requires a token. `resp` and `rls` can set their own.
     pub(super) auth: Auth,
     /// Certificates for `http`, `resp` and `rls`, which then accept only TLS. If omitted, they are unencrypted.
     /// `resp` and `rls` can set their own.

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use serde::Deserialize;
 use tollgate_api::{FieldError, Secret};
 
-/// The master key, which encrypts provider API keys and full backups.
+/// The master key, which encrypts provider API keys and full backups, and the first tokens.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq)]
-#[serde(default, deny_unknown_fields, expecting = "a map with `master_key_file` or `master_key`")]
+#[serde(default, deny_unknown_fields, expecting = "a map with `master_key_file`, `master_key` or `first_tokens`")]
 pub struct Secrets {
     /// File with the master key: 64 hexadecimal digits. During rotation, put the new key on the first line and the old
     /// key on the second. The file must not be world-accessible. If omitted, the node uses `master_key`, or else the
@@ -16,6 +16,10 @@ pub struct Secrets {
     /// The master key itself, intended for the variable `TOLLGATE_SECRETS__MASTER_KEY`. Omit it if you set
     /// `master_key_file` or use the systemd credential.
     pub master_key: Option<Secret>,
+    /// Directory with the tokens that a cluster on a network address starts with: `admin.token`, and `prometheus.token`
+    /// for the scope `read`. Each is optional, and must not be world-accessible. Without `admin.token`, a node generates
+    /// it in its data directory. The files are ignored once the cluster has had an admin token.
+    pub first_tokens: Option<PathBuf>,
 }
 
 impl Secrets {

@@ -1,7 +1,6 @@
 //! Prints the startup banner.
 
 use std::io::{self, IsTerminal};
-use std::path::Path;
 
 use tollgate_system::output::{announce, is_json};
 use tracing::Level;
@@ -10,7 +9,7 @@ use crate::ports::Addresses;
 use crate::terminal;
 
 /// Prints the node's addresses and, in the text format, three example requests.
-pub(crate) fn print_banner(url: &str, Addresses { rls, resp, .. }: Addresses) {
+pub(crate) fn print_banner(url: &str, Addresses { rls, resp, .. }: Addresses, requires_token: bool) {
     announce(Level::INFO, &format!("tollgate listens on {url}\n"));
     for (protocol, address) in [("Envoy rate limit service", rls), ("Redis protocol", resp)] {
         if let Some(address) = address {
@@ -20,11 +19,12 @@ pub(crate) fn print_banner(url: &str, Addresses { rls, resp, .. }: Addresses) {
     if is_json() {
         return;
     }
+    let curl = if requires_token { r#"curl -H "Authorization: Bearer $TOLLGATE_TOKEN""# } else { "curl" };
     let examples = format!(
         "
-  curl -d '{{\"endpoint\":\"users\",\"labels\":{{\"user\":\"42\",\"tier\":\"pro\"}}}}' {url}/v1/acquire
-  curl {url}/v1/limits/pro
-  curl {url}/metrics
+  {curl} -d '{{\"endpoint\":\"users\",\"labels\":{{\"user\":\"42\",\"tier\":\"pro\"}}}}' {url}/v1/acquire
+  {curl} {url}/v1/limits/pro
+  {curl} {url}/metrics
 "
     );
     announce(Level::INFO, &examples);
@@ -46,17 +46,7 @@ pub(crate) fn warn_of_unapplied_config(reason: &str) {
     }
 }
 
-/// Warns that the node allows anonymous network access, and explains how to require tokens.
-pub(crate) fn warn_of_anonymous_access(addresses: &str, admin_socket: &Path) {
-    let socket = std::path::absolute(admin_socket).unwrap_or_else(|_| admin_socket.to_owned());
-    let warning = format!(
-        "
-Any client that can reach {addresses} can acquire and read. Changes require an admin token, and none exists yet.
-Creating one ends anonymous access, unless the `auth` setting allows it:
-
-  tollgate tokens create --name admin --scope admin --url unix:{}
-",
-        socket.display()
-    );
-    announce(Level::WARN, &warning);
+/// Says where the first admin token is. The output may be shipped elsewhere, so it never has the token itself.
+pub(crate) fn announce_first_token(location: &str) {
+    announce(Level::INFO, &format!("\nClients need a token. The first admin token is in {location}\n"));
 }

@@ -104,6 +104,9 @@ pub enum ServeError {
     /// The rules of the Envoy rate limit service are unreadable or invalid.
     #[error("rls.config: {0}")]
     Rules(#[from] LoadError),
+    /// The file of a first token is unusable.
+    #[error("cannot create the first tokens: {0}")]
+    FirstToken(CredentialError),
     /// A client address cannot be bound.
     #[error("cannot listen on {address}: {source}{}", advice_for_listening(source))]
     Listen {

@@ -11,6 +11,7 @@ mod copied_data;
 mod credentials;
 mod data_directory;
 mod error;
+mod first_token;
 mod founders;
 mod https;
 mod join_advice;

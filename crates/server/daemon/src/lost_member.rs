@@ -101,8 +101,8 @@ pub(crate) async fn before_founding(
     Ok(watch)
 }
 
-/// Keeps listening in a cluster that this process has founded, until it has an admin token or a second node. Returns
-/// the reason to stop.
+/// Keeps listening in a cluster that this process has founded, until an operator has created or used an admin token, or
+/// it has a second node. Returns the reason to stop.
 pub(crate) async fn after_founding(
     watch: Arc<CallerWatch>,
     transport: Arc<TcpTransport>,
@@ -113,7 +113,7 @@ pub(crate) async fn after_founding(
         return std::future::pending().await;
     }
     let is_established = async {
-        while !node.tokens().is_closed() && node.cluster_status().nodes.len() == 1 {
+        while !node.tokens().is_administered() && node.cluster_status().nodes.len() == 1 {
             sleep(POLL).await;
         }
     };

@@ -11,7 +11,7 @@ use rustix::process::{Resource, Rlimit, setrlimit, umask};
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 use tollgate_api_service::{AccessControl, ApiService, SecretError, SecretStore};
-use tollgate_auth::AnonymousAccess;
+use tollgate_auth::{AnonymousAccess, Scopes};
 use tollgate_config::{Auth, Config, ConfiguredProvider, Flags};
 use tollgate_http::{AdminSocket, Api, BrowserPolicy, Console, Http, TrustedProxies};
 use tollgate_job_service::{JobService, start_workers};
@@ -27,7 +27,7 @@ use tollgate_transport::TcpTransport;
 use tollgate_upstreams::Lanes;
 
 use crate::alerting::{Alerting, CountingNotifier};
-use crate::banner::{announce_console, print_banner, warn_of_anonymous_access};
+use crate::banner::{announce_console, announce_first_token, print_banner};
 use crate::batching::{self, lane_options};
 use crate::checkup::Checkup;
 use crate::config_review::{ConfigState, ConfigStatus, LastConfig, StartupReview};
@@ -42,8 +42,8 @@ use crate::provisioning::Provisioning;
 use crate::running::{Running, SignalAction, Signals};
 use crate::successors::Claim;
 use crate::{
-    audit_file, data_directory, lost_peers, master_keys, memory, other_cluster, running, service_manager, shutdown,
-    terminal,
+    audit_file, data_directory, first_token, lost_peers, master_keys, memory, other_cluster, running, service_manager,
+    shutdown, terminal,
 };
 
 /// Name of the admin socket in the data directory.
@@ -57,7 +57,7 @@ pub(crate) const CALLS: &str = "llm-calls";
 #[command(after_help = "Examples:
   tollgate serve  # one node on 127.0.0.1:8080, with its data in ./tollgate-data
   tollgate serve --config tollgate.yaml
-  tollgate serve --http 0.0.0.0:80 --data /var/lib/tollgate
+  tollgate serve --http 0.0.0.0:80 --data /var/lib/tollgate  # requires tokens; the first is in /var/lib/tollgate/admin.token
   tollgate serve --resp 127.0.0.1:6380  # also serve Redis clients
 
 SIGHUP reloads the configuration. SIGTERM stops the node, and loses no units while the cluster has a quorum.")]
@@ -121,7 +121,7 @@ async fn run(config: Config, on_start: Option<OnStart<'_>>) -> Result<(), ServeE
     let (api, apis) = watch::channel(Api::starting_with(console(&config), "loading its data"));
     let _admin_socket = serve_operator(&config, apis.clone());
     ports.serve(listener, Arc::new(Http::new(apis)));
-    let started = start_node(&config, &config_state, environment, stored, address, &api, &mut signals).await?;
+    let started = start_node(&config, &config_state, environment, stored, addresses, &api, &mut signals).await?;
     let Some((node, peering)) = started else { return Ok(()) };
     peering.transport.set_gatekeeper(Gate(Arc::downgrade(&node)));
     telemetry.know(&node.limits());
@@ -287,14 +287,12 @@ fn proxy_options(config: &Config, spans: Option<Arc<Spans>>) -> ProxyOptions {
     }
 }
 
-/// Prints the startup banner, with a warning if the node allows anonymous network access by default.
+/// Prints the startup banner, and where the first admin token is.
 fn welcome(config: &Config, url: &str, addresses: Addresses, node: &Node) {
-    print_banner(url, addresses);
-    let name = |address: SocketAddr| if address == addresses.http { url.to_owned() } else { address.to_string() };
-    let by_default = addresses.exposed(config).into_iter().filter(|(port, _)| port.anonymous.is_none());
-    let exposed: Vec<String> = by_default.map(|(_, address)| name(address)).collect();
-    if config.auth == Auth::ByAddress && !exposed.is_empty() && !node.tokens().is_closed() {
-        warn_of_anonymous_access(&exposed.join(" or "), &config.data.join(ADMIN_SOCKET));
+    let requires_token = anonymous_access(config, addresses).scopes(&node.tokens()).is_empty();
+    print_banner(url, addresses, requires_token);
+    if requires_token && let Some(location) = first_token::location(config, node) {
+        announce_first_token(&location);
     }
     if config.console {
         announce_console(url);
@@ -348,20 +346,20 @@ async fn start_node(
     config_state: &ConfigState,
     environment: Environment,
     stored: Option<StoredCluster>,
-    http: SocketAddr,
+    addresses: Addresses,
     api: &watch::Sender<Api>,
     signals: &mut Signals,
 ) -> Result<Option<(Arc<Node>, Peers)>, ServeError> {
     let review = StartupReview { config: config.clone(), state: config_state.clone() };
     let (cluster_name, config_outline) = (config_state.cluster_name.clone(), config_state.outline.clone());
     let startup = Startup { review: Some(Arc::new(review)), cluster_name, config_outline, ..peering::startup(config) };
-    let mut causes = startup.cause.subscribe();
+    let causes = startup.cause.subscribe();
     let starting = async {
         let Environment { storage, entropy, .. } = &environment;
         let peering = peering::meet(config, stored.as_ref(), storage, &**entropy, &startup).await?;
         let Peering { identity, forming, cluster, advertised, transport, inbound, callers } = peering;
         let link = Link { transport: Arc::clone(&transport) as _, inbound };
-        let http = reachable(http, &advertised);
+        let http = reachable(addresses.http, &advertised);
         let options = NodeOptions {
             identity,
             forming,
@@ -390,25 +388,38 @@ async fn start_node(
             scripts: config.scripts.then(|| Arc::new(tollgate_scripts::Interpreter) as _),
         };
 
+        let clock = Arc::clone(&environment.clock);
         let node = Node::start(options, environment, link).await?;
         transport.set_standing(peering::standing(&node));
         stop_if_misled(config, config_state, &node).await?;
+        if needs_first_token(config, addresses) {
+            first_token::establish(config, &node, &startup, &*clock).await.map_err(ServeError::FirstToken)?;
+        }
         Ok::<_, ServeError>((node, Peers { transport, callers: Arc::new(callers), advertised }))
     };
+    unless_stopped(starting, causes, console(config), api, signals).await.transpose()
+}
 
-    // Waiting for peers can take long, so keep handling signals.
+/// Awaits a start, which can take long. Meanwhile, it reports what the node waits for, and handles signals.
+async fn unless_stopped<T>(
+    starting: impl Future<Output = T>,
+    mut causes: watch::Receiver<String>,
+    console: Console,
+    api: &watch::Sender<Api>,
+    signals: &mut Signals,
+) -> Option<T> {
     tokio::pin!(starting);
     loop {
         tokio::select! {
-            started = &mut starting => return started.map(Some),
+            started = &mut starting => return Some(started),
             Ok(()) = causes.changed() => {
                 let cause = causes.borrow_and_update().clone();
-                drop(api.send_replace(Api::starting_with(console(config), &cause)));
+                drop(api.send_replace(Api::starting_with(console, &cause)));
                 service_manager::waiting(&cause);
             }
             asked = signals.next() => match asked {
                 SignalAction::Reload => tracing::warn!("ignoring SIGHUP: the node is still starting"),
-                SignalAction::Stop => return Ok(None),
+                SignalAction::Stop => return None,
             },
         }
     }
@@ -486,6 +497,12 @@ fn anonymous_access(config: &Config, addresses: Addresses) -> AnonymousAccess {
     match config.auth {
         Auth::Anonymous(scopes) => AnonymousAccess::Always(scopes),
         Auth::ByAddress if addresses.exposed(config).is_empty() => AnonymousAccess::OnLoopback,
-        Auth::ByAddress => AnonymousAccess::OnNetwork,
+        Auth::ByAddress => AnonymousAccess::Always(Scopes::NONE),
     }
+}
+
+/// Returns whether the node serves a network address, and opens no scope to anonymous clients.
+fn needs_first_token(config: &Config, addresses: Addresses) -> bool {
+    !addresses.exposed(config).is_empty()
+        && anonymous_access(config, addresses) == AnonymousAccess::Always(Scopes::NONE)
 }

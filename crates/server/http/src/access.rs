@@ -171,7 +171,7 @@ async fn answer(
             [Scope::Llm, Scope::Jobs].into_iter().find_map(authorize).ok_or(error)?
         }
         // A client that may acquire without a token needs the other nodes too.
-        Err(AccessError::TokenRequired(_)) if is_routing => {
+        Err(AccessError::TokenRequired { .. }) if is_routing => {
             (api_service.authorize(caller, Scope::Acquire)?, Scope::Acquire)
         }
         // A client needs the nodes, the limits for its local fallback, and the statistics that it reported.

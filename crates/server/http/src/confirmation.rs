@@ -18,7 +18,7 @@ use crate::respond::{FullResponse, RETRY_AFTER, problem};
 /// Converts an access error to a response.
 pub(crate) fn refusal(error: &AccessError) -> FullResponse {
     let (status, header) = match error {
-        AccessError::Rejected(_) | AccessError::TokenRequired(_) | AccessError::KeyRequired => {
+        AccessError::Rejected(_) | AccessError::TokenRequired { .. } | AccessError::KeyRequired => {
             return unauthorized(error);
         }
         AccessError::TooManyFailures(wait) => {
@@ -79,7 +79,7 @@ impl Confirmation {
             self.api_service.node().tokens().has(&session.id) || session.expires_ms <= self.api_service.wall_ms()
         };
         if self.session.as_ref().is_some_and(has_ended) {
-            return Err(AccessError::TokenRequired(self.scope));
+            return Err(AccessError::TokenRequired { scope: self.scope, has_first_token: false });
         }
         self.api_service.confirm(&self.permissions, caller, self.scope)
     }

@@ -71,7 +71,7 @@ impl From<MemoryExhausted> for CommandError {
 impl From<AccessError> for CommandError {
     fn from(error: AccessError) -> Self {
         let (code, reason): (_, &dyn Display) = match error {
-            AccessError::TokenRequired(_) | AccessError::KeyRequired | AccessError::NoTokenYet => {
+            AccessError::TokenRequired { .. } | AccessError::KeyRequired | AccessError::NoTokenYet => {
                 ("NOAUTH", &"Authentication required.")
             }
             AccessError::Rejected(_) | AccessError::TooManyFailures(_) => ("WRONGPASS", &error),

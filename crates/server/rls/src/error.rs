@@ -44,7 +44,7 @@ impl RlsError {
             Self::Incomplete => Code::DeadlineExceeded,
             Self::Access(
                 AccessError::Rejected(_)
-                | AccessError::TokenRequired(_)
+                | AccessError::TokenRequired { .. }
                 | AccessError::KeyRequired
                 | AccessError::TooManyFailures(_),
             ) => Code::Unauthenticated,

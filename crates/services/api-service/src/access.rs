@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tollgate_api::{DEFAULT_PREFIX, Labels};
-use tollgate_auth::{AnonymousAccess, Credential, FailedAttempts, Rejection, Scope, Scopes, Token};
+use tollgate_auth::{AnonymousAccess, Credential, FIRST_TOKEN_ID, FailedAttempts, Rejection, Scope, Scopes, Token};
 use tollgate_limiter::{Grouping, Limit, Limits, Pattern, Selector, TenantId};
 use tollgate_llm::{PROVIDER_LABEL, TEAM_LABEL};
 use tollgate_node::{Author, ChangeError, Clock, Entropy, Label, Node};
@@ -22,6 +22,9 @@ use crate::ApiService;
 
 /// Minimum interval between updates of a token's last-use time, in milliseconds. Each update needs a commit.
 const USE_INTERVAL_MS: i64 = 3_600_000;
+
+const FIRST_TOKEN_HINT: &str = "; the first admin token is the file admin.token, in one node's data directory or among \
+    the keys of Helm or Compose, and every node prints its location at startup";
 
 /// Authenticates clients and throttles failed attempts.
 pub struct AccessControl {
@@ -58,9 +61,15 @@ pub enum AccessError {
     TooManyFailures(Duration),
     /// The request has no token.
     #[error(
-        "a token with the scope `{0}` is required: send `Authorization: Bearer tg_…`, or set TOLLGATE_TOKEN for the CLI"
+        "a token with the scope `{scope}` is required: send `Authorization: Bearer tg_…`, or set TOLLGATE_TOKEN for the CLI{}",
+        if *.has_first_token { FIRST_TOKEN_HINT } else { "" }
     )]
-    TokenRequired(Scope),
+    TokenRequired {
+        /// The scope that the request needs.
+        scope: Scope,
+        /// Whether the cluster's generated first token is still valid, so that the message says where it is.
+        has_first_token: bool,
+    },
     /// An anonymous client would bypass the budgets of the cluster's keys.
     #[error(
         "this cluster has keys, so LLM calls and batches need one: use it as the API key, or set TOLLGATE_TOKEN for the CLI; `tollgate keys create` issues one"
@@ -520,7 +529,7 @@ impl ApiService {
         } else if scope == Scope::Admin && !tokens.is_closed() {
             Err(AccessError::NoTokenYet)
         } else {
-            Err(AccessError::TokenRequired(scope))
+            Err(AccessError::TokenRequired { scope, has_first_token: tokens.has(FIRST_TOKEN_ID) })
         }
     }
 }

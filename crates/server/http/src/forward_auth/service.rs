@@ -154,7 +154,8 @@ impl ForwardAuthService {
         let authorize = |credential| {
             let permissions = api_service.authorize(Caller::Client { credential, address }, Scope::Acquire)?;
             let is_proxy = permissions.token().is_some() || subrequest.has_trusted_address();
-            if is_proxy { Ok(permissions) } else { Err(AccessError::TokenRequired(Scope::Acquire)) }
+            let required = AccessError::TokenRequired { scope: Scope::Acquire, has_first_token: false };
+            if is_proxy { Ok(permissions) } else { Err(required) }
         };
         let error = match authorize(subrequest.token.and_then(|token| str::from_utf8(token).ok())) {
             Ok(permissions) => return Some(permissions),
@@ -164,7 +165,7 @@ impl ForwardAuthService {
         api_service.telemetry().protocols().error(Front::ForwardAuth, FrontError::Unauthorized);
         if self.token_warning.is_due() {
             let reason = match error {
-                AccessError::TokenRequired(_) => "the header has no API token".to_owned(),
+                AccessError::TokenRequired { .. } => "the header has no API token".to_owned(),
                 other => other.to_string(),
             };
             tracing::error!(%address, reason, "forward auth rejected the proxy's Tollgate-Token");

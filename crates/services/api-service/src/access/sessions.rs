@@ -14,7 +14,7 @@ impl ApiService {
     pub fn identify(&self, caller: Caller<'_>) -> Result<Permissions, AccessError> {
         for scope in Scope::ALL {
             match self.authorize(caller, scope) {
-                Err(AccessError::Scope(_) | AccessError::TokenRequired(_) | AccessError::NoTokenYet) => {}
+                Err(AccessError::Scope(_) | AccessError::TokenRequired { .. } | AccessError::NoTokenYet) => {}
                 identified => return identified,
             }
         }

@@ -24,6 +24,12 @@ export default function render(page) {
   const token = textField({ name: "token", label: "Token", placeholder: "tg_…", password: true, required: true });
   const help = disclosure(
     "How do I get one?",
+    h(
+      "p.muted",
+      "A new cluster's first token is the file ",
+      h("code", "admin.token"),
+      ". Every node prints its location at startup.",
+    ),
     h("p.muted", "An administrator can create a read-only token with this command."),
     codeBlock(command("tokens", "create", "--name", "console", "--scope", "read")),
   );
