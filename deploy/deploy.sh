@@ -9,7 +9,7 @@ usage: deploy.sh [--prod] [--down]
 Starts three nodes with Prometheus and Grafana using Docker Compose.
 Without a container engine it starts three local processes instead.
 
-  --prod  enable TLS, tokens, resource limits and restarts; needs a container engine
+  --prod  enable TLS, resource limits and restarts; needs a container engine
   --down  stop the deployment and keep its data
 EOF
 }
@@ -45,13 +45,9 @@ request() {
     target=$(url "$1")$2
     shift 2
     set -- --silent --fail --noproxy '*' --max-time 10 "$@" "$target"
-    if [ "$prod" = no ]; then
-        curl "$@"
-    else
-        # The token goes through standard input, because other users can see arguments.
-        sed 's/^/Authorization: Bearer /' "$token_file" |
-            curl --header @- --cacert "$secrets/ca.crt" --connect-to "::${BIND_ADDRESS:-127.0.0.1}:" "$@"
-    fi
+    if [ "$prod" = yes ]; then set -- --cacert "$secrets/ca.crt" --connect-to "::${BIND_ADDRESS:-127.0.0.1}:" "$@"; fi
+    # The token goes through standard input, because other users can see arguments.
+    sed 's/^/Authorization: Bearer /' "$token_file" | curl --header @- "$@"
 }
 
 # Copies the configuration to a file that is named after its content, and checks it with the new image.
@@ -118,19 +114,25 @@ wait_for() {
     done
 }
 
-# use_token NAME SCOPE: issues a token, unless the cluster accepts the one in its file.
+# use_token FILE NAME SCOPE: issues a token, unless the cluster accepts the one in the file.
 use_token() {
-    token_file=$secrets/$1.token
+    token_file=$secrets/$1
     if [ -s "$token_file" ] && request 1 /v1/cluster >/dev/null; then return; fi
-    token=$(compose exec -T tollgate-1 tollgate tokens create --name "$1" --scope "$2")
+    token=$(compose exec -T tollgate-1 tollgate tokens create --name "$2" --scope "$3")
     # Written in place: a container would not see a file that replaces the mounted one.
     (umask 077 && echo "$token" >"$token_file")
 }
 
+# The trial's first token is in a volume.
+copy_trial_token() {
+    (umask 077 && mkdir -p "$secrets" && compose run --rm -T keys cat /keys/admin.token >"$secrets/trial.token")
+}
+
 print_next_steps() {
     options='' flag='' login=''
+    if [ -n "$compose_command" ]; then options=" -H \"Authorization: Bearer \$(cat $token_file)\""; fi
     if [ "$prod" = yes ]; then
-        options=" --cacert $secrets/ca.crt -H \"Authorization: Bearer \$(cat $token_file)\""
+        options=" --cacert $secrets/ca.crt$options"
         flag=" --prod"
         login=" (user admin, password in $secrets/grafana.password)"
     fi
@@ -138,6 +140,7 @@ print_next_steps() {
     echo
     echo "  Try it:   curl$options -d '{\"endpoint\":\"users\",\"labels\":{\"user\":\"42\",\"tier\":\"pro\"}}' $(url 1)/v1/acquire"
     if [ -n "$compose_command" ]; then
+        echo "  Token:    $token_file (scope admin)"
         echo "  Manage:   $compose_command -f $compose_file exec tollgate-1 tollgate --help"
         echo "  Grafana:  http://127.0.0.1:3000$login"
     fi
@@ -179,8 +182,11 @@ command -v curl >/dev/null || fail "cannot check the nodes without curl: install
 if [ -n "$compose_command" ]; then start_containers; else start_processes; fi
 for node in 1 2 3; do wait_for is_ready "$node"; done
 if [ "$prod" = yes ]; then
-    use_token prometheus read
-    use_token admin admin
+    use_token prometheus.token prometheus read
+    use_token admin.token admin admin
+elif [ -n "$compose_command" ]; then
+    copy_trial_token
+    use_token trial.token admin admin
 fi
 for node in 1 2 3; do wait_for decides "$node"; done
 print_next_steps

@@ -1,6 +1,6 @@
 # Three nodes on one host with TLS, tokens, resource limits and restarts. Use it without docker-compose.yml.
 #
-# `deploy/deploy.sh --prod` creates ./secrets and the first tokens, and rolls out changes one node at a time. To inspect it:
+# `deploy/deploy.sh --prod` creates ./secrets with the first tokens, and rolls out changes one node at a time. To inspect it:
 #
 #   docker compose -p tollgate-prod -f docker-compose.prod.yml ps
 
@@ -38,7 +38,6 @@ x-node: &node
     nofile: 16384
   environment:
     TOLLGATE_CONFIG: /etc/tollgate/tollgate.yaml
-    TOLLGATE_AUTH__ANONYMOUS: "[]"
     TOLLGATE_TLS__CERT_FILE: /keys/tls.crt
     TOLLGATE_TLS__KEY_FILE: /keys/tls.key
     TOLLGATE_LOG__FORMAT: json
@@ -88,7 +87,7 @@ services:
           chown 65532:65532 /keys/new
           mv /keys/new /keys/$$secret
         done
-    secrets: [cluster.key, master.key, tls.crt, tls.key]
+    secrets: [admin.token, cluster.key, master.key, prometheus.token, tls.crt, tls.key]
     volumes: ["prod-keys:/keys"]
 
   prometheus:
@@ -116,6 +115,7 @@ services:
       - ../grafana/tollgate.json:/etc/grafana/dashboards/tollgate.json:ro
 
 secrets:
+  admin.token: {file: ./secrets/admin.token}
   ca.crt: {file: ./secrets/ca.crt}
   cluster.key: {file: ./secrets/cluster.key}
   grafana.password: {file: ./secrets/grafana.password}

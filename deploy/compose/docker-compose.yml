@@ -1,6 +1,7 @@
-# Three nodes with Prometheus and Grafana, for trials: plain HTTP, no tokens, ports on loopback only.
+# Three nodes with Prometheus and Grafana, for trials: plain HTTP, ports on loopback only.
 #
 #   docker compose up -d
+#   docker compose run --rm -T keys cat /keys/admin.token    # prints the first admin token
 #   TOLLGATE_REDIS__URL=redis://redis:6379/0 docker compose --profile redis up -d
 
 x-mounts:
@@ -42,7 +43,7 @@ services:
     ports: ["127.0.0.1:8083:8080", "127.0.0.1:6383:6380", "127.0.0.1:8093:8081"]
     volumes: ["data-3:/data", *keys, *config, *rules]
 
-  # Generates the keys that the nodes share, once.
+  # Generates the keys that the nodes share and the first tokens, once.
   keys:
     image: busybox:1.37
     network_mode: none
@@ -51,17 +52,26 @@ services:
       - -ec
       - |
         umask 077
-        for key in /keys/cluster.key /keys/master.key; do
-          [ -s $$key ] || od -An -v -N32 -tx1 /dev/urandom | tr -d ' \n' >$$key
-          chown 65532:65532 $$key
-        done
+        cd /keys
+        random() { od -An -v -N$$1 -tx1 /dev/urandom | tr -d ' \n'; }
+        [ -s cluster.key ] || random 32 >cluster.key
+        [ -s master.key ] || random 32 >master.key
+        [ -s admin.token ] || echo tg_FirstAdmin00_$$(random 16) >admin.token
+        chown 65532:65532 cluster.key master.key admin.token
+        umask 027
+        [ -s prometheus.token ] || echo tg_Prometheus00_$$(random 16) >prometheus.token
+        chown 65532:65534 prometheus.token
     volumes: ["keys:/keys"]
 
   prometheus:
     image: prom/prometheus:v3.5.0
     command: [--config.file=/etc/prometheus/prometheus.yml, --storage.tsdb.path=/prometheus]
+    depends_on:
+      keys: {condition: service_completed_successfully}
     ports: ["127.0.0.1:9090:9090"]
     volumes:
+      # Its group can read only prometheus.token.
+      - *keys
       - prometheus:/prometheus
       - ./prometheus.yaml:/etc/prometheus/prometheus.yml:ro
       - ../prometheus/rules.yaml:/etc/prometheus/rules.yaml:ro

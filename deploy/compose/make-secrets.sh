@@ -32,7 +32,9 @@ EOF
     rm tls.ext
 fi
 
-# Only a running cluster can issue the token, but Compose needs the file before that.
-touch prometheus.token
+# A new cluster adopts these tokens.
+[ -s admin.token ] || echo "tg_FirstAdmin00_$(openssl rand -hex 16)" >admin.token
+[ -s prometheus.token ] || echo "tg_Prometheus00_$(openssl rand -hex 16)" >prometheus.token
+
 # Prometheus and Grafana read these as their own users. On the host, the directory's mode protects them.
 chmod 644 ca.crt grafana.password prometheus.token

@@ -5,3 +5,4 @@ scrape_configs:
   - job_name: tollgate
     static_configs:
       - targets: ["tollgate-1:8080", "tollgate-2:8080", "tollgate-3:8080"]
+    authorization: {credentials_file: /keys/prometheus.token}

@@ -5,6 +5,7 @@ cluster:
   key_file: /keys/cluster.key
 secrets:
   master_key_file: /keys/master.key
+  first_tokens: /keys
 
 # The Redis protocol, and Envoy's rate limit service with the rules in ../envoy/rules. Delete a line to disable it.
 resp: 0.0.0.0:6380

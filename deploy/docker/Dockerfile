@@ -54,6 +54,7 @@ COPY --from=build --chown=65532:65532 /src/volume /
 
 # The data is in a subdirectory, because the node restricts it to its user and may not own the volume's root.
 # Commands inside the container use the admin socket, which needs neither a token nor TLS.
+# Other clients need a token. The node saves the first one as /data/node/admin.token.
 ENV PATH=/usr/bin \
     TOLLGATE_HTTP=0.0.0.0:8080 \
     TOLLGATE_DATA=/data/node \

@@ -1,6 +1,8 @@
 # The Helm chart as a base for patches and overlays. From this directory, with helm on the path:
 #
 #   (umask 077; for key in cluster master; do [ -s $key.key ] || openssl rand -hex 32 >$key.key; done)
+#   (umask 077; [ -s admin.token ] || echo "tg_FirstAdmin00_$(openssl rand -hex 16)" >admin.token)
+#   (umask 077; [ -s prometheus.token ] || echo "tg_Prometheus00_$(openssl rand -hex 16)" >prometheus.token)
 #   ./apply.sh
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
@@ -24,7 +26,7 @@ helmCharts:
 secretGenerator:
   - name: tollgate-keys
     namespace: tollgate
-    files: [cluster.key, master.key]
+    files: [cluster.key, master.key, admin.token, prometheus.token]
     # Nodes reload changed keys, and need no restart.
     options: {disableNameSuffixHash: true}
 

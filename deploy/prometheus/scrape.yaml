@@ -15,7 +15,8 @@ rule_files:
 scrape_configs:
   # Use one job per cluster. The rules expect job names that start with tollgate.
   - job_name: tollgate
-    # The defaults apply: /metrics over HTTP.
+    # The defaults apply: /metrics over HTTP. A node on a network address requires a token with the scope `read`.
+    # authorization: {credentials_file: /etc/prometheus/tollgate.token}
     static_configs:
       # The nodes' HTTP addresses (`--http`), not their peer addresses. These match deploy/local/up.
       - targets:

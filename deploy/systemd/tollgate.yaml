@@ -3,6 +3,7 @@
 # Every user can read this file. Put secrets into /etc/tollgate/credentials/NAME, refer to them as
 # /run/credentials/tollgate.service/secret_NAME, and restart the service.
 
+# On any other address than loopback, clients need a token. The first one is then in /var/lib/tollgate/admin.token.
 http: 127.0.0.1:8080
 
 # Tiers: matched by the label `tier`, one bucket per `user`.

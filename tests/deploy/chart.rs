@@ -89,6 +89,24 @@ fn replaced_settings_cause_a_warning_but_do_not_block_a_release() {
 }
 
 #[test]
+fn the_service_monitor_sends_the_first_read_token_unless_the_nodes_do_not_adopt_it() {
+    let first = json!({"name": "limits-tollgate-keys", "key": "prometheus.token"});
+    for (auth, secret, expected) in [
+        (Value::Null, "", first.clone()),
+        (json!({"anonymous": []}), "", first),
+        (Value::Null, "reader", json!({"name": "reader", "key": "token"})),
+        (json!({"anonymous": ["read"]}), "", Value::Null),
+        (json!("none"), "", Value::Null),
+    ] {
+        let config = if auth.is_null() { json!({}) } else { json!({"auth": auth}) };
+        let values = json!({"config": config, "serviceMonitor": {"enabled": true, "tokenSecret": secret}});
+        let Some(manifests) = Manifests::render(&values) else { return };
+        let endpoint = &manifests.of_kind("ServiceMonitor")["spec"]["endpoints"][0];
+        assert_eq!(endpoint["authorization"]["credentials"], expected, "{values}");
+    }
+}
+
+#[test]
 fn a_new_configuration_restarts_the_pods_and_scaling_does_not() {
     let pod = |values| Manifests::render(&values).map(|manifests| manifests.pod_template().clone());
     let Some(before) = pod(json!({})) else { return };
@@ -202,6 +220,8 @@ fn kustomize_builds_the_same_valid_objects_every_time() {
     let folder = copy.path().join("deploy/kustomize");
     write(&folder.join("cluster.key"), "1a".repeat(32));
     write(&folder.join("master.key"), "2b".repeat(32));
+    write(&folder.join("admin.token"), format!("tg_FirstAdmin00_{}", "3c".repeat(16)));
+    write(&folder.join("prometheus.token"), format!("tg_Prometheus00_{}", "4d".repeat(16)));
     kustomize.args(["build", "--enable-helm", "--load-restrictor", "LoadRestrictionsNone"]).current_dir(folder);
     let built = run(&mut kustomize);
     assert_eq!(run(&mut kustomize), built);

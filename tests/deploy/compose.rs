@@ -12,7 +12,7 @@ use crate::container::{Container, ContainerSpec, create_volume};
 use crate::dockerfile::Dockerfile;
 use crate::files::{list, text, texts, yaml};
 use crate::network::Network;
-use crate::tools::{copy_of_deploy, run, shell, until, until_success, write};
+use crate::tools::{copy_of_deploy, run, shell, until, until_success};
 
 const TRIAL: &str = "docker-compose.yml";
 const PRODUCTION: &str = "docker-compose.prod.yml";
@@ -98,7 +98,9 @@ impl Project {
 fn the_trial_file_forms_a_scraped_cluster_that_keeps_its_buckets_over_down_and_up() {
     let (Some(project), Some(mut network)) = (Project::read(TRIAL), Network::new()) else { return };
     let Some(nodes) = project.up(&mut network) else { return };
-    let left = network.spend(NODES[0], &["http://tollgate-1:8080/v1/acquire"], 1);
+    assert_eq!(network.curl(NODES[0], &["http://tollgate-1:8080/v1/limits"]).status, 401);
+    let token = fs::read_to_string(project.folder.path().join("keys/admin.token")).expect("it was generated");
+    let left = network.spend(NODES[0], &["--oauth2-bearer", token.trim(), "http://tollgate-1:8080/v1/acquire"], 1);
     assert!(left < 9);
     project.check_scraping(&mut network);
 
@@ -106,28 +108,25 @@ fn the_trial_file_forms_a_scraped_cluster_that_keeps_its_buckets_over_down_and_u
     let first_key = master_key();
     nodes.into_iter().for_each(|mut node| assert!(node.process.terminate()));
     let _nodes = project.up(&mut network);
-    assert!(network.spend(NODES[2], &["http://tollgate-3:8080/v1/acquire"], 0) <= left);
+    assert!(
+        network.spend(NODES[2], &["--oauth2-bearer", token.trim(), "http://tollgate-3:8080/v1/acquire"], 0) <= left
+    );
     assert_eq!(master_key(), first_key);
 }
 
 #[test]
 fn the_production_file_forms_a_scraped_cluster_that_requires_tls_and_tokens() {
     let (Some(project), Some(mut network)) = (Project::read(PRODUCTION), Network::new()) else { return };
-    let Some(nodes) = project.up(&mut network) else { return };
+    let Some(_nodes) = project.up(&mut network) else { return };
     let (ca, url) = (project.secret("ca.crt"), "https://localhost:8080/v1/acquire");
     assert_ne!(network.curl(NODES[0], &["http://localhost:8080/ready"]).status, 200);
     let without_token = network.curl(NODES[0], &["--cacert", ca, url, "-d", r#"{"endpoint":"a"}"#]);
     assert_eq!(without_token.status, 401, "{}", without_token.body);
 
-    let issue = |scope| {
-        until_success(nodes[0].exec(["tollgate", "tokens", "create"]).args(["--name", scope, "--scope", scope]))
-    };
-    let token = issue("acquire");
+    let token = fs::read_to_string(project.secret("admin.token")).expect("it was generated");
     let with_token = ["--cacert", ca, "--oauth2-bearer", token.trim(), url];
     assert!(network.spend(NODES[1], &with_token, 1) > network.spend(NODES[2], &with_token, 1));
-    network.check_protocols(NODES[0], ca, Some(token.trim()));
-
-    write(Path::new(project.secret("prometheus.token")), issue("read"));
+    network.check_protocols(NODES[0], ca, token.trim());
     project.check_scraping(&mut network);
 }
 
@@ -147,7 +146,7 @@ fn grafana_gets_the_dashboard_where_its_provider_looks() {
 fn renewing_the_certificate_keeps_the_authority_and_all_other_secrets() {
     let script = "./make-secrets.sh
         rm secrets/tls.*
-        sha256sum secrets/*.key secrets/*.crt secrets/*.password >before
+        sha256sum secrets/*.key secrets/*.crt secrets/*.password secrets/*.token >before
         TLS_NAMES=DNS:limits.test ./make-secrets.sh
         sha256sum --check before
         openssl verify -x509_strict -CAfile secrets/ca.crt -verify_hostname limits.test secrets/tls.crt";

@@ -117,9 +117,11 @@ fn check_name_resolution(dockerfile: &Dockerfile, root: TempDir, network: &mut N
     let volume = scratch();
     run(Command::new("chown").arg(&spec.user).arg(volume.path()));
     spec.mount(volume.path(), dockerfile.last("VOLUME"), true);
-    spec.environment.insert("TOLLGATE_HOSTS".into(), "[in-hosts.test, in-dns.test]".into());
     let node = spec.start_in(root, network, "in-hosts.test");
-    assert!(network.spend("in-hosts.test", &["http://in-hosts.test:8080/v1/acquire"], 1) < 9);
+    until_success(&mut node.exec(dockerfile.command("HEALTHCHECK")));
+    let token = run(Command::new("cat").arg(volume.path().join("node/admin.token")));
+    let request = ["--oauth2-bearer", token.trim(), "http://in-hosts.test:8080/v1/acquire"];
+    assert!(network.spend("in-hosts.test", &request, 1) < 9);
 
     let ask = |name| node.exec(["tollgate", "health", "--url", &format!("http://{name}:8080")]);
     until_success(&mut ask("in-hosts.test"));

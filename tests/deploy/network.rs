@@ -118,13 +118,11 @@ impl Network {
     }
 
     /// Checks that `host` serves RESP, and the rules in `deploy/envoy/rules`, with a certificate for `localhost`.
-    pub(crate) fn check_protocols(&self, host: &str, ca_file: &str, token: Option<&str>) {
+    pub(crate) fn check_protocols(&self, host: &str, ca_file: &str, token: &str) {
         let (Some(redis), Some(grpcurl)) = (gateway_program("redis-cli"), gateway_program("grpcurl")) else { return };
         let (mut redis, mut grpcurl) = (self.command(redis), self.command(grpcurl));
-        if let Some(token) = token {
-            redis.env("REDISCLI_AUTH", token);
-            grpcurl.args(["-H", &format!("tollgate-token: {token}")]);
-        }
+        redis.env("REDISCLI_AUTH", token);
+        grpcurl.args(["-H", &format!("tollgate-token: {token}")]);
 
         redis.args(["--tls", "--cacert", ca_file, "-h", self.address(host), "-p", "6380"]);
         redis.args(["CL.THROTTLE", "key", "99", "1", "60"]);

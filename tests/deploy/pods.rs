@@ -167,7 +167,13 @@ impl Release {
     }
 
     fn spend(&self, ordinal: u32, cost: u64) -> u64 {
-        self.network.spend(&self.host(ordinal), &[ACQUIRE], cost)
+        self.network.spend(&self.host(ordinal), &["--oauth2-bearer", &self.token("admin.token"), ACQUIRE], cost)
+    }
+
+    /// A first token from the chart's Secret.
+    fn token(&self, key: &str) -> String {
+        let decoded = BASE64_STANDARD.decode(text(&self.manifests.of_kind("Secret")["data"], key));
+        String::from_utf8(decoded.expect("secrets are Base64")).expect("a token is text")
     }
 }
 
@@ -182,6 +188,7 @@ fn pods_form_a_cluster_and_a_rolling_upgrade_to_new_addresses_loses_nothing() {
     assert_eq!(release.manifests.of_kind("StatefulSet")["spec"]["podManagementPolicy"], "Parallel");
     (1..3).for_each(|ordinal| release.start(ordinal));
     release.until_ready();
+    assert_eq!(release.network.curl(&release.host(1), &[ACQUIRE, "-d", r#"{"endpoint":"a"}"#]).status, 401);
 
     let limits = json!([{"name": "added", "match": {"endpoint": "other"}, "requests_per_minute": 6_000_000}]);
     release.upgrade(&json!({"drainSeconds": 0, "cluster": {"founded": true}, "config": {"limits": limits}}));
@@ -240,8 +247,11 @@ fn a_single_pod_serves_all_protocols_with_the_certificate_from_a_secret() {
     release.start(0);
     release.until_ready();
     let url = ACQUIRE.replace("http", "https");
-    assert!(release.network.spend(&release.host(0), &["--cacert", &path("ca.crt"), &url], 1) < 9);
-    release.network.check_protocols(&release.host(0), &path("ca.crt"), None);
+    let token = release.token("admin.token");
+    assert!(
+        release.network.spend(&release.host(0), &["--cacert", &path("ca.crt"), "--oauth2-bearer", &token, &url], 1) < 9
+    );
+    release.network.check_protocols(&release.host(0), &path("ca.crt"), &token);
     release.stop(0);
 }
 
@@ -271,6 +281,7 @@ fn a_fresh_install_with_founded_forms_a_cluster_over_ipv6_and_knows_its_zones() 
     release.until_ready();
     assert!(release.spend(1, 1) < 9);
 
-    let status = || release.network.curl(&release.host(0), &[&ACQUIRE.replace("acquire", "cluster")]).body;
+    let (token, url) = (release.token("prometheus.token"), ACQUIRE.replace("acquire", "cluster"));
+    let status = || release.network.curl(&release.host(0), &["--oauth2-bearer", &token, &url]).body;
     until(status, |status| status["nodes"][2]["zone"] == "2" && status["survives"]["zones"] == 1);
 }

@@ -166,7 +166,9 @@ def growing_the_volumes_restarts_no_pod() -> None:
 
 def kustomize_checks_first_and_deletes_old_config_maps() -> None:
     edit = "cd deploy/kustomize; sed -i '{}' kustomization.yaml; ./apply.sh"
-    run("cd deploy/kustomize; openssl rand -hex 32 | tee cluster.key >master.key; ./apply.sh")
+    run("""cd deploy/kustomize; openssl rand -hex 32 | tee cluster.key >master.key
+        echo "tg_FirstAdmin00_$(openssl rand -hex 16)" >admin.token
+        echo "tg_Prometheus00_$(openssl rand -hex 16)" >prometheus.token; ./apply.sh""")
     before = pods("tollgate")
     assert "check failed" in failure(edit.format("s/# resp:.*/config: {max_bukets: 1000}/"))
     assert pods("tollgate") == before

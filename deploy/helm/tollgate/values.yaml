@@ -28,7 +28,7 @@ cluster:
 config:
   log: {format: json}
   # cluster: {peer: "[::]:9101"}  # all ports accept IPv6 as well as IPv4
-  # auth: {anonymous: []}
+  # auth: {anonymous: [acquire]}  # by default, every client needs a token
   # trusted_proxies: [10.0.8.0/24]  # the load balancers in front of the nodes, or of Traefik
   # llm: {drain_timeout: 10m}  # also extends the pods' termination grace period
   # limits:
@@ -58,6 +58,7 @@ topology:
 
 keys:
   # A Secret with `cluster.key` and `master.key`, each from `openssl rand -hex 32`. Default: one that is generated once.
+  # Its `admin.token` and `prometheus.token` become the first tokens; see docs/operations/security.md for their format.
   # Required with `helm template`, Argo CD and kustomize, which would generate new keys every time.
   existingSecret: ""
 
@@ -147,7 +148,7 @@ networkPolicy:
 serviceMonitor:
   enabled: false
   labels: {}
-  # A Secret whose key `token` has the scope `read`. Needed once the API requires tokens.
+  # A Secret whose key `token` has the scope `read`. Default: `prometheus.token` in the Secret of `keys`.
   tokenSecret: ""
 prometheusRule:
   # The rules cover all Tollgate clusters that a Prometheus scrapes: enable them in one release.

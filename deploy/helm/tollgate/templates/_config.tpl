@@ -42,6 +42,7 @@
 {{- include "tollgate.own" (list $config "cluster" "key_file" "/etc/tollgate/keys/cluster.key") -}}
 {{- end -}}
 {{- include "tollgate.own" (list $config "secrets" "master_key_file" "/etc/tollgate/keys/master.key") -}}
+{{- include "tollgate.own" (list $config "secrets" "first_tokens" "/etc/tollgate/keys") -}}
 {{- if .Values.tls.existingSecret -}}
 {{- include "tollgate.own" (list $config "tls" "cert_file" "/etc/tollgate/tls/tls.crt") -}}
 {{- include "tollgate.own" (list $config "tls" "key_file" "/etc/tollgate/tls/tls.key") -}}

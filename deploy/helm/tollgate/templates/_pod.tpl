@@ -32,10 +32,20 @@ securityContext:
 {{- end }}
 {{- end }}
 
+{{- define "tollgate.keysSecret" -}}
+{{ .Values.keys.existingSecret | default (printf "%s-keys" (include "tollgate.name" .)) }}
+{{- end }}
+
+{{/* Not empty if `config.auth` opens no scope. Only then does a new cluster get the first tokens. */}}
+{{- define "tollgate.requiresTokens" -}}
+{{- $auth := .Values.config.auth -}}
+{{- if or (not $auth) (and (kindIs "map" $auth) (not $auth.anonymous)) }}true{{ end -}}
+{{- end }}
+
 {{/* 288 is mode 0440: a node rejects world-readable keys. */}}
 {{- define "tollgate.secretVolumes" -}}
 - name: keys
-  secret: {secretName: {{ .Values.keys.existingSecret | default (printf "%s-keys" (include "tollgate.name" .)) | quote }}, defaultMode: 288}
+  secret: {secretName: {{ include "tollgate.keysSecret" . | quote }}, defaultMode: 288}
 {{- with .Values.tls.existingSecret }}
 - name: tls
   secret: {secretName: {{ quote . }}, defaultMode: 288}

@@ -15,5 +15,8 @@ data:
   {{- range list "cluster.key" "master.key" }}
   {{ . }}: {{ dig "data" . (randBytes 32 | sha256sum | b64enc) $installed }}
   {{- end }}
+  {{- range $file, $id := dict "admin.token" "FirstAdmin00" "prometheus.token" "Prometheus00" }}
+  {{ $file }}: {{ dig "data" $file (printf "tg_%s_%s" $id (randAlphaNum 32) | b64enc) $installed }}
+  {{- end }}
 {{- end }}
 {{- end }}

@@ -26,9 +26,12 @@ spec:
         - {action: replace, targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name]}
         # The operator adds a label `endpoint`, which would displace the one in the metrics.
         - {action: labeldrop, regex: endpoint}
-      {{- with .Values.serviceMonitor.tokenSecret }}
+      {{- if .Values.serviceMonitor.tokenSecret }}
       authorization:
-        credentials: {name: {{ quote . }}, key: token}
+        credentials: {name: {{ quote .Values.serviceMonitor.tokenSecret }}, key: token}
+      {{- else if include "tollgate.requiresTokens" . }}
+      authorization:
+        credentials: {name: {{ include "tollgate.keysSecret" . | quote }}, key: prometheus.token}
       {{- end }}
       {{- with .Values.tls.existingSecret }}
       tlsConfig:
