@@ -115,6 +115,52 @@ async fn a_secret_key_is_shown_as_a_hash_that_selects_its_bucket() {
 }
 
 #[tokio::test]
+async fn the_audit_log_shows_the_label_token_only_if_it_names_a_token() {
+    let node = Home::with_config("limits: [{name: own, by: [token], rate: 3, per: 1d}]").start();
+    decide(&node, 1, json!({"endpoint": "search", "labels": {"token": "canary42"}})).await;
+    node.post("/v1/tokens", json!({"name": "crawler", "scopes": ["llm"]})).await;
+    for value in ["canary42", "crawler"] {
+        run(&node.url, &format!("buckets reset own --label token={value}"), 0);
+    }
+
+    let audit = node.get("/v1/audit").await.body;
+    assert_eq!(audit["entries"][0]["after"]["labels"]["token"], "crawler");
+    assert!(audit.to_string().contains("(hidden ") && !audit.to_string().contains("canary"), "{audit}");
+}
+
+#[tokio::test]
+async fn only_an_admin_reads_the_secrets_in_a_definition() {
+    let limits = "limits:
+      - {name: banned, match: {api_key: canary1, plan: free}, rate: 0}
+      - {name: open, match: {session: '*'}, except: {token: [canary2, reader]}, rate: 3, per: 1d}";
+    let node = Home::with_config(limits).start();
+    decide(&node, 1, json!({"endpoint": "search"})).await;
+    let mut tokens = Vec::new();
+    for (name, scopes) in [("reader", json!(["read", "acquire"])), ("admin", json!(["admin"]))] {
+        let created = node.post("/v1/tokens", json!({"name": name, "scopes": scopes, "prefixes": ["*"]})).await;
+        tokens.push(created.body["token"].as_str().expect("a token").to_owned());
+    }
+    let read = async |request: reqwest::RequestBuilder, token: &str| {
+        let response = request.bearer_auth(token).send_checked().await.expect("a response");
+        assert_eq!(response.status(), 200);
+        response.text().await.expect("a body")
+    };
+    let get = |path: &str| client().get(format!("{}/v1/{path}", node.url));
+
+    for (token, is_shown) in [(&tokens[0], false), (&tokens[1], true)] {
+        let explain = client().post(format!("{}/v1/explain", node.url)).body(r#"{"endpoint":"search"}"#);
+        let paths = ["limits", "limits/banned", "limits/open", "limit_search", "buckets?plan=free"];
+        for request in paths.map(get).into_iter().chain([explain]) {
+            let text = read(request, token).await;
+            assert_eq!((text.contains("canary"), text.contains("(hidden ")), (is_shown, !is_shown), "{text}");
+        }
+        assert_eq!(read(get("limit_search?search=canary"), token).await.contains("banned"), is_shown);
+    }
+    let open = read(get("limits/open"), &tokens[0]).await;
+    assert!(open.contains(r#""session":"*""#) && open.contains("reader"), "{open}");
+}
+
+#[tokio::test]
 async fn every_output_hides_a_denied_credential() {
     let node = Home::with_config(LIMITS).start();
     until("the key is listed as hidden", Duration::from_secs(60), async || {

@@ -57,7 +57,11 @@ async fn catch_up(path: &Path, node: &Node, written: Option<u64>) -> io::Result<
         }
     };
     let new: Vec<AuditEntryAnswer> = node.read_audit(|entries| {
-        let mut new: Vec<_> = entries.rev().take_while(|entry| entry.number > written).map(audit_entry).collect();
+        let mut new: Vec<_> = entries
+            .rev()
+            .take_while(|entry| entry.number > written)
+            .map(|entry| audit_entry(entry, &node.tokens()))
+            .collect();
         new.reverse();
         new
     });

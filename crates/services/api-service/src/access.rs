@@ -1,9 +1,11 @@
 //! Access control: authenticates callers, and authorizes their requests.
 
 mod revocation;
+mod secret_labels;
 mod sessions;
 
 pub use revocation::unless_revoked;
+pub use secret_labels::shown_label;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -417,7 +419,8 @@ impl ApiService {
         Ok(())
     }
 
-    fn is_admin(&self, permissions: &Permissions) -> bool {
+    /// Returns whether the caller has the scope `admin`.
+    pub fn is_admin(&self, permissions: &Permissions) -> bool {
         match permissions.token() {
             Some(token) => token.scopes.allow(Scope::Admin),
             None => !permissions.is_anonymous || self.open_scopes().allow(Scope::Admin),

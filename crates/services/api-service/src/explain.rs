@@ -45,7 +45,8 @@ impl ApiService {
             limits.push(ExplainedLimit { name: matched.limit.name.to_string(), matched: true, reasons });
         }
         for limit in &others {
-            let reasons = reasons::for_mismatch(limit, &request, &replacing);
+            let shown = self.hide_secrets(permissions, limit.clone());
+            let reasons = reasons::for_mismatch(limit, &shown, &request, &replacing);
             limits.push(ExplainedLimit { name: limit.name.to_string(), matched: false, reasons });
         }
         limits.sort_by(|left, right| (!left.matched, &left.name).cmp(&(!right.matched, &right.name)));

@@ -47,7 +47,7 @@ use tollgate_upstreams::Lanes;
 use crate::inline_cache::InlineCache;
 use crate::inline_shapes::InlineShapes;
 
-pub use access::{AccessControl, AccessError, Caller, Permissions, TOKEN_LABEL, unless_revoked};
+pub use access::{AccessControl, AccessError, Caller, Permissions, TOKEN_LABEL, shown_label, unless_revoked};
 pub use batches::{BatchNotDecided, NotReported};
 pub use counting::{has_hash_tag, hash_tag};
 pub use import::{ImportError, RedisImport};

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use axum::extract::State;
 use serde_json::{Value, json};
 use tollgate_api::{AuditEntryAnswer, AuditList};
-use tollgate_api_service::ApiService;
+use tollgate_api_service::{ApiService, shown_label};
+use tollgate_auth::Tokens;
 use tollgate_config::document_from_limit;
 use tollgate_limiter::{Correction, Limit};
 use tollgate_llm::CacheScope;
@@ -20,8 +21,8 @@ const MAX_ENTRIES: usize = 1_000;
 const DEFAULT_ENTRIES: usize = 100;
 
 /// Converts an audit entry to the format of the API and the audit file.
-pub fn audit_entry(entry: &AuditEntry) -> AuditEntryAnswer {
-    let (action, subject, before, after) = event(&entry.event);
+pub fn audit_entry(entry: &AuditEntry, tokens: &Tokens) -> AuditEntryAnswer {
+    let (action, subject, before, after) = event(&entry.event, tokens);
     AuditEntryAnswer {
         number: entry.number,
         at_ms: entry.at_ms,
@@ -36,7 +37,7 @@ pub fn audit_entry(entry: &AuditEntry) -> AuditEntryAnswer {
 
 type Shown = (&'static str, String, Option<Value>, Option<Value>);
 
-fn event(event: &AuditEvent) -> Shown {
+fn event(event: &AuditEvent, tokens: &Tokens) -> Shown {
     let says_all = |action, subject: String| (action, subject, None, None);
     let with_after = |action, subject: String, after| (action, subject, None, Some(after));
     match event {
@@ -48,8 +49,8 @@ fn event(event: &AuditEvent) -> Shown {
             };
             (action, name.to_string(), limit(before.as_deref()), limit(after.as_deref()))
         }
-        AuditEvent::Reset(bucket) => with_after("bucket_reset", bucket.limit.clone(), key_of(bucket)),
-        AuditEvent::Corrected(noted) => corrected(noted),
+        AuditEvent::Reset(bucket) => with_after("bucket_reset", bucket.limit.clone(), key_of(bucket, tokens)),
+        AuditEvent::Corrected(noted) => corrected(noted, tokens),
         AuditEvent::ReplicationChanged { before, after } => {
             let [before, after] = [before, after].map(|replication| Some(json!({"replication": replication})));
             ("replication_changed", String::new(), before, after)
@@ -106,14 +107,13 @@ fn event(event: &AuditEvent) -> Shown {
     }
 }
 
-fn key_of(BucketName { prefix, labels, .. }: &BucketName) -> Value {
-    // Admins correct the budgets of LLM keys, whose label `token` is a name.
+fn key_of(BucketName { prefix, labels, .. }: &BucketName, tokens: &Tokens) -> Value {
     let labels: BTreeMap<_, _> =
-        labels.iter().map(|(name, value)| (name, tollgate_text::redact("llm/", name, value, true))).collect();
+        labels.iter().map(|(name, value)| (name, shown_label(tokens, name, value, true))).collect();
     json!({"prefix": prefix, "labels": labels})
 }
 
-fn corrected(BucketCorrection { bucket, correction, effect, ledger }: &BucketCorrection) -> Shown {
+fn corrected(BucketCorrection { bucket, correction, effect, ledger }: &BucketCorrection, tokens: &Tokens) -> Shown {
     let (action, field, value) = match (ledger, *correction) {
         (Some(ledger), _) => ("bucket_reconciled", "ledger", json!(ledger)),
         (None, Correction::Set(used) | Correction::RaiseTo(used)) => ("bucket_set", "used", json!(used)),
@@ -122,7 +122,7 @@ fn corrected(BucketCorrection { bucket, correction, effect, ledger }: &BucketCor
             ("bucket_adjusted", "adjust", json!(0_i64.saturating_sub_unsigned(units)))
         }
     };
-    let mut after = key_of(bucket);
+    let mut after = key_of(bucket, tokens);
     after[field] = value;
     after["freed"] = effect.returned.into();
     after["charged"] = effect.charged.into();
@@ -161,8 +161,14 @@ pub(crate) async fn get(
     if !(1..=MAX_ENTRIES).contains(&limit) {
         return Err(bad_field("limit", format!("must be from 1 to {MAX_ENTRIES}")));
     }
+    let tokens = api_service.node().tokens();
     let entries = api_service.node().read_audit(|entries| {
-        entries.rev().filter(|entry| entry.number < before).take(limit).map(audit_entry).collect()
+        entries
+            .rev()
+            .filter(|entry| entry.number < before)
+            .take(limit)
+            .map(|entry| audit_entry(entry, &tokens))
+            .collect()
     });
     Ok(axum::Json(AuditList { entries }))
 }

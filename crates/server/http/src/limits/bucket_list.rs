@@ -66,7 +66,7 @@ pub(crate) async fn list(
 
     let mut buckets = Vec::new();
     for (limit, conditions) in found {
-        let Some(view) = permissions.view_of(&limit, &limits) else { continue };
+        let Some(view) = api_service.shown_limit(&permissions, &limit, &limits) else { continue };
         let mut name = BucketName { prefix: prefix.clone(), labels: labels.clone() };
         name.labels.retain(|label, _| limit.counts_by(label));
         let mut bucket = read(&api_service, &permissions, &limit, name).await?;

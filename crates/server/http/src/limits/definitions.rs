@@ -60,8 +60,10 @@ pub(crate) async fn get(
     Extension(permissions): Extension<Permissions>,
 ) -> Result<Response, ProblemResponse> {
     let limits = api_service.node().limits();
-    let limit =
-        limits.get(&name).and_then(|(_, limit)| permissions.view_of(limit, &limits)).ok_or_else(|| unknown(&name))?;
+    let limit = limits
+        .get(&name)
+        .and_then(|(_, limit)| api_service.shown_limit(&permissions, limit, &limits))
+        .ok_or_else(|| unknown(&name))?;
     let document = document_from_limit(&limit);
     Ok(([(ETAG, entity_tag(&document))], axum::Json(document)).into_response())
 }

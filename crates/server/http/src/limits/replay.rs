@@ -7,7 +7,7 @@ use axum::Json;
 use axum::extract::{Extension, State};
 use tokio::runtime::Handle;
 use tollgate_api::{FieldError, Problem, RecordingCoverage, ReplayAnswer, ReplayRequest, parse_json};
-use tollgate_api_service::{ApiService, Permissions, TOKEN_LABEL};
+use tollgate_api_service::{ApiService, Permissions, shown_label};
 use tollgate_limiter::{Costs, Limit, ShardTime};
 use tollgate_replay::{ReplayedRequest, WhatIf};
 use tollgate_telemetry::recorder::{RETENTION_S, Record};
@@ -91,12 +91,8 @@ fn replay(
     for key in &mut answer.keys {
         let present = limits.get(key.limit.as_deref().unwrap_or(proposed[0].name.as_str()));
         for (name, value) in &mut key.labels {
-            let names_token =
-                name == TOKEN_LABEL && api_service.node().tokens().iter().any(|(_, token)| token.name == *value);
-            if !names_token {
-                let is_key = present.is_some_and(|(_, limit)| limit.counts_by(name));
-                *value = tollgate_text::redact("", name, value, is_key).into_owned();
-            }
+            let is_key = present.is_some_and(|(_, limit)| limit.counts_by(name));
+            *value = shown_label(&api_service.node().tokens(), name, value, is_key).into_owned();
         }
     }
     Ok(answer)

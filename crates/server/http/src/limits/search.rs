@@ -7,7 +7,6 @@ use axum::Json;
 use axum::extract::{Extension, State};
 use tollgate_api::{LimitDocument, LimitPage, LimitSource};
 use tollgate_api_service::{ApiService, Permissions};
-use tollgate_auth::Scope;
 use tollgate_config::document_from_limit;
 use tollgate_limiter::{Limit, Limits};
 
@@ -53,14 +52,14 @@ pub(crate) async fn get(
         return Err(bad_field("search", format!("must have at most {MAX_WORDS} words")));
     }
 
-    // Search the caller's view, because the full patterns may name other tenants.
-    let is_restricted = permissions.token().is_some_and(|token| token.is_bound() || !token.scopes.allow(Scope::Read));
+    // Search the caller's view, because the full patterns may name other tenants or hold secrets.
+    let is_restricted = permissions.is_bound() || !api_service.is_admin(&permissions);
     let is_replacing =
         |limit: &Limit| replacing.as_ref().is_none_or(|name| limit.replaces.iter().any(|other| other.as_str() == name));
     let limits = api_service.node().limits();
     let is_found = |limit: &Limit| {
         let view = if is_restricted {
-            permissions.view_of(limit, &limits).map(Cow::Owned)
+            api_service.shown_limit(&permissions, limit, &limits).map(Cow::Owned)
         } else {
             Some(Cow::Borrowed(limit))
         };
@@ -86,7 +85,7 @@ pub(super) fn listed(
     limit: &Limit,
     limits: &Limits,
 ) -> Option<LimitDocument> {
-    let document = document_from_limit(&permissions.view_of(limit, limits)?);
+    let document = document_from_limit(&api_service.shown_limit(permissions, limit, limits)?);
     let source = match limit.name.provider() {
         Some(_) => LimitSource::Provider,
         None if api_service.node().is_from_file(limit) => LimitSource::File,

@@ -143,8 +143,13 @@ impl Holder {
     pub(super) fn describe(&self, limit: &Limit) -> KeyLimit {
         let varies = |label: &String| CALL_LABELS.contains(&label.as_str()) && !self.bound.contains_key(label);
         let conditions = limit.selectors.iter().filter(|selector| varies(&selector.label) && !selector.takes("llm/*"));
-        let patterns =
-            |selector: &Selector| selector.any_of.iter().map(|pattern| pattern.as_str().to_owned()).collect();
+        let patterns = |selector: &Selector| {
+            selector
+                .any_of
+                .iter()
+                .map(|pattern| tollgate_text::hide_credential(pattern.as_str()).into_owned())
+                .collect()
+        };
         let scopes = [(TOKEN_LABEL, "key"), (TEAM_LABEL, "team")];
         let scope = scopes.into_iter().find(|(label, _)| self.is_separated_by(limit, label));
         let document = document_from_limit(limit);

@@ -63,8 +63,8 @@ pub(super) fn for_match<'a>(
 }
 
 /// Lists every condition that the request fails, or else what exempts it. `replacing` are the limits that may replace
-/// others for it.
-pub(super) fn for_mismatch(limit: &Limit, request: &Request<'_>, replacing: &[&Limit]) -> Vec<String> {
+/// others for it. The reasons quote the patterns of `shown`, which is the limit without its secrets.
+pub(super) fn for_mismatch(limit: &Limit, shown: &Limit, request: &Request<'_>, replacing: &[&Limit]) -> Vec<String> {
     if limit.name.provider().is_some() {
         return vec!["applies only to calls through the LLM proxy".to_owned()];
     }
@@ -73,14 +73,14 @@ pub(super) fn for_mismatch(limit: &Limit, request: &Request<'_>, replacing: &[&L
     if let Some(prefix) = limit.prefix.as_deref().filter(|prefix| *prefix != request.prefix) {
         reasons.push(format!("prefix is {:?}, expected {prefix:?}", request.prefix));
     }
-    for selector @ Selector { label, .. } in &limit.selectors {
+    for (selector @ Selector { label, .. }, shown) in limit.selectors.iter().zip(&shown.selectors) {
         match request.label(label) {
             Some(value) if selector.takes(value) => {}
             Some(value) => {
                 let hint = if differs_in_case(selector, value) { " (values are case-sensitive)" } else { "" };
-                reasons.push(format!("{label} is {value:?}, expected {}{hint}", quoted_patterns(selector)));
+                reasons.push(format!("{label} is {value:?}, expected {}{hint}", quoted_patterns(shown)));
             }
-            None => reasons.push(format!("{label} is missing, expected {}", quoted_patterns(selector))),
+            None => reasons.push(format!("{label} is missing, expected {}", quoted_patterns(shown))),
         }
     }
     if request.costs.of(&limit.unit).is_none() {
