@@ -105,6 +105,6 @@ test("a ban is among the denied keys without a recording", async ({ page, server
   await page.goto(node.url);
   await expect(async () => {
     await node.request("POST", "/v1/acquire", { endpoint: "search", labels: { user: "eve" } });
-    expect(await page.locator(".card", { hasText: "Keys denied most" }).textContent()).toContain("eve or mallory");
+    expect(await page.locator(".card", { hasText: "Keys denied most" }).textContent()).toContain("eve · blocked");
   }).toPass();
 });

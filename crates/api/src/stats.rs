@@ -198,7 +198,8 @@ pub struct LimitDenials {
 pub struct KeyDenials {
     /// Name of the limit that denied the requests.
     pub limit: String,
-    /// The values of the limit's `by` labels, with `-` for a missing label. Truncated to 256 bytes.
+    /// The values of the limit's `by` labels, with `-` for a missing label. Without `by`, as in a ban, the values of the
+    /// labels that it matches, or of all labels for an inline limit. Truncated to 256 bytes.
     pub key: String,
     /// A lower bound on the number of denials. It is an estimate when many different keys are denied.
     pub denials: u64,

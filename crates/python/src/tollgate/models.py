@@ -1324,7 +1324,8 @@ class KeyDenials:
 
     #: A lower bound on the number of denials. It is an estimate when many different keys are denied.
     denials: int
-    #: The values of the limit's `by` labels, with `-` for a missing label. Truncated to 256 bytes.
+    #: The values of the limit's `by` labels, with `-` for a missing label. Without `by`, as in a ban, the values of
+    #: the labels that it matches, or of all labels for an inline limit. Truncated to 256 bytes.
     key: str
     #: Name of the limit that denied the requests.
     limit: str

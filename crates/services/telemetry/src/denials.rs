@@ -1,5 +1,6 @@
 //! Tracks the limits and keys with the most denials in the current second.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
@@ -7,6 +8,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tollgate_alerts::sample::DeniedKey;
 use tollgate_limiter::Limit;
+use tollgate_node::Label;
 
 use super::packed_key::unpack;
 use super::space_saving::SpaceSaving;
@@ -67,9 +69,14 @@ impl Default for Stripe {
 }
 
 impl Denials {
-    /// Records a limit's denial of a request with these labels.
-    pub(super) fn denied<'a>(&self, limit: &Arc<Limit>, label: impl Fn(&str) -> Option<&'a str> + Copy) {
-        self.0.mine().lock().denied(limit, label);
+    /// Records a limit's denial of a request with these labels. `implied` are those that key an inline limit without `by`.
+    pub(super) fn denied<'a>(
+        &self,
+        limit: &Arc<Limit>,
+        label: impl Fn(&str) -> Option<&'a str> + Copy,
+        implied: &[Label<'_>],
+    ) {
+        self.0.mine().lock().denied(limit, label, implied);
     }
 
     /// Returns and resets the counts.
@@ -86,20 +93,23 @@ impl Denials {
 }
 
 impl Stripe {
-    fn denied<'a>(&mut self, limit: &Arc<Limit>, label: impl Fn(&str) -> Option<&'a str> + Copy) {
+    fn denied<'a>(
+        &mut self,
+        limit: &Arc<Limit>,
+        label: impl Fn(&str) -> Option<&'a str> + Copy,
+        implied: &[Label<'_>],
+    ) {
         // The counter keeps the limit alive, so no other limit can reuse its address.
         let address = Arc::as_ptr(limit).addr() as u64;
         self.limits.offer(address, 1, |place| *place = Some(Arc::clone(limit)));
         let weight = self.weight();
-
-        // A limit without `by` labels has only one key.
-        if weight == 0 || limit.by.is_empty() {
+        if weight == 0 || caller(limit, label, implied).next().is_none() {
             return;
         }
 
-        self.keys.offer(hash(limit, label), weight, |place| {
+        self.keys.offer(hash(limit, caller(limit, label, implied)), weight, |place| {
             place.limit = Some(Arc::clone(limit));
-            write_key(&mut place.text, limit, label);
+            write_key(&mut place.text, label("endpoint").unwrap_or_default(), caller(limit, label, implied));
         });
     }
 
@@ -138,19 +148,35 @@ fn name(limit: Option<&Arc<Limit>>) -> String {
     limit.map(|limit| limit.name.to_string()).unwrap_or_default()
 }
 
-fn hash<'a>(limit: &Limit, label: impl Fn(&str) -> Option<&'a str>) -> u64 {
+/// Returns the labels that identify a denied caller: those that select its bucket, or else those that the limit matches.
+/// A bucket that all callers of an endpoint share belongs to none of them.
+fn caller<'a, 'value: 'a>(
+    limit: &'a Limit,
+    label: impl Fn(&str) -> Option<&'value str> + Copy + 'a,
+    implied: &'a [Label<'_>],
+) -> impl Iterator<Item = (&'a str, Cow<'a, str>)> {
+    let by = limit.groupings().map(move |by| (by.label, by.value(label).unwrap_or(ABSENT.into())));
+    let selects_callers = limit.by.is_empty()
+        && implied.is_empty()
+        && (limit.is_ban || limit.selectors.iter().any(|selector| selector.label != "endpoint"));
+    let matched = limit.selectors.iter().filter(move |_| selects_callers).map(|selector| selector.label.as_str());
+    let matched = matched.map(move |name| (name, label(name).unwrap_or(ABSENT).into()));
+    by.chain(implied.iter().map(|(name, value)| (&**name, Cow::Borrowed(&**value)))).chain(matched)
+}
+
+fn hash<'a>(limit: &Limit, caller: impl Iterator<Item = (&'a str, Cow<'a, str>)>) -> u64 {
     let mut hasher = DefaultHasher::new();
     limit.name.as_str().hash(&mut hasher);
-    limit.groupings().for_each(|by| by.value(&label).hash(&mut hasher));
+    caller.for_each(|(_, value)| value.hash(&mut hasher));
     hasher.finish()
 }
 
-/// Writes the values of the limit's `by` labels in order, replacing unprintable characters.
-fn write_key<'a>(text: &mut String, limit: &Limit, label: impl Fn(&str) -> Option<&'a str>) {
+/// Writes the values of a caller's labels in order, replacing unprintable characters.
+fn write_key<'a>(text: &mut String, endpoint: &str, caller: impl Iterator<Item = (&'a str, Cow<'a, str>)>) {
     text.clear();
-    let (mut separator, endpoint) = ("", label("endpoint").unwrap_or_default());
-    for by in limit.groupings() {
-        unpack(by.label, by.value(&label).as_deref().unwrap_or(ABSENT), |name, value| {
+    let mut separator = "";
+    for (name, value) in caller {
+        unpack(name, &value, |name, value| {
             let shown = if value == ABSENT { value.into() } else { tollgate_text::redact(endpoint, name, value, true) };
             append(text, &[std::mem::replace(&mut separator, ", "), &shown]);
         });
@@ -203,8 +229,8 @@ mod tests {
         let denials = Denials::default();
         let (search, global) = (limit("search", &["user", "plan"]), limit("global", &[]));
         for user in ["a", "b", "a"] {
-            denials.denied(&search, |name| (name == "user").then_some(user));
-            denials.denied(&global, |_| None);
+            denials.denied(&search, |name| (name == "user").then_some(user), &[]);
+            denials.denied(&global, |_| None, &[]);
         }
         let expected = Denied {
             limits: [("global".to_owned(), 3), ("search".to_owned(), 3)].into(),
@@ -215,10 +241,30 @@ mod tests {
     }
 
     #[test]
+    fn a_limit_without_by_ranks_the_callers_that_it_selects() {
+        let user = [("user".into(), "ann".into())];
+        for (definition, implied, expected) in [
+            (r#""match": {"user": ["eve", "mallory"]}, "rate": 0"#, &[][..], Some("eve")),
+            (r#""match": {"endpoint": "search"}, "rate": 0"#, &[], Some("search")),
+            (r#""match": {"user": "eve"}, "rate": "1/day""#, &[], Some("eve")),
+            (r#""match": {"api_key": "canary"}, "rate": 0"#, &[], Some(&*tollgate_text::hashed("canary"))),
+            (r#""match": {"endpoint": "search"}, "rate": "1/day""#, &[], None),
+            (r#""rate": "1/day""#, &user, Some("ann")),
+        ] {
+            let document = serde_json::from_str(&format!(r#"{{"name": "a", {definition}}}"#)).expect("a document");
+            let limit = Arc::new(limit_from_document(&document).expect("a legal limit"));
+            let labels = BTreeMap::from([("endpoint", "search"), ("user", "eve"), ("api_key", "canary")]);
+            let denials = Denials::default();
+            denials.denied(&limit, |name| labels.get(name).copied(), implied);
+            assert_eq!(denials.take().keys, Vec::from_iter(expected.map(|text| key("a", text, 1))), "{definition}");
+        }
+    }
+
+    #[test]
     fn a_limit_that_was_replaced_is_one_with_its_successor() {
         let denials = Denials::default();
         for limit in [limit("search", &["user"]), limit("search", &["user"])] {
-            denials.denied(&limit, |_| Some("a"));
+            denials.denied(&limit, |_| Some("a"), &[]);
         }
         assert_eq!(denials.take().keys, [key("search", "a", 2)]);
     }
@@ -233,7 +279,7 @@ mod tests {
             (&long, "ü".repeat(128)),
         ] {
             let mut text = "of another".to_owned();
-            write_key(&mut text, &limit("search", &["user"]), |_| Some(value));
+            write_key(&mut text, "search", [("user", value.into())].into_iter());
             assert_eq!(text, expected);
         }
     }
@@ -244,7 +290,7 @@ mod tests {
         let search = limit("search", &["user"]);
         for number in 0..100_000 {
             let user = if number % 20 == 0 { "heavy".to_owned() } else { format!("{number}") };
-            denials.denied(&search, |_| Some(&user));
+            denials.denied(&search, |_| Some(&user), &[]);
         }
 
         let denied = denials.take();
@@ -259,7 +305,7 @@ mod tests {
     #[test]
     fn a_sample_has_so_many_limits_at_most() {
         let denials = Denials::default();
-        (0..1_000).for_each(|number| denials.denied(&limit(&format!("l{number}"), &["user"]), |_| Some("a")));
+        (0..1_000).for_each(|number| denials.denied(&limit(&format!("l{number}"), &["user"]), |_| Some("a"), &[]));
         let denied = denials.take();
         assert_eq!((denied.limits.len(), denied.keys.len()), (MOST_LIMITS, MOST_KEYS));
     }

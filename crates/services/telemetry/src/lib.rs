@@ -277,9 +277,10 @@ impl Telemetry {
     /// A shadow limit denies nothing, and is counted separately.
     fn count_denials(&self, request: &Request<'_>, verdict: VerdictView<'_>) {
         let denying = || verdict.limits.iter().filter(|decided| !decided.allowed).map(|decided| decided.limit);
-        denying()
-            .filter(|limit| !limit.shadow)
-            .for_each(|limit| self.denials.denied(limit, |name| request.label(name)));
+        for limit in denying().filter(|limit| !limit.shadow) {
+            let is_keyed_by_all = limit.by.is_empty() && request.inline.iter().any(|inline| **inline == **limit);
+            self.denials.denied(limit, |name| request.label(name), if is_keyed_by_all { request.labels } else { &[] });
+        }
         if denying().any(|limit| limit.shadow) {
             self.shadow_denials.increment(1);
         }

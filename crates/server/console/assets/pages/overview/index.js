@@ -15,9 +15,8 @@ import {
   stats,
   update,
 } from "../../kit.js";
-import { callersOf } from "./callers.js";
 import { historyPlots } from "./history.js";
-import { alertsCard, deniedCards, limitsWithoutKeys, nodesCard } from "./lists.js";
+import { alertsCard, deniedCards, nodesCard } from "./lists.js";
 import { modeNotice, overrideMode } from "./mode.js";
 
 export const styles = ["overview"];
@@ -29,7 +28,6 @@ export default async function render(page) {
   const [mode, summary, lists] = [h("div"), h("div.stack", loadingState()), h("div.grid")];
   /** @type {any} */
   let latest;
-  let callers = new Map();
   const plots = historyPlots(page, () => latest && show(latest));
   const override = button("Override mode", { icon: "sliders", scope: "admin", onclick: overrideMode });
   page.append(
@@ -45,12 +43,6 @@ export default async function render(page) {
   );
 
   page.live(show);
-  page.poll(findCallers, (found) => (callers = found), { into: [], every: 3000 });
-
-  async function findCallers() {
-    const names = latest ? limitsWithoutKeys(latest) : [];
-    return names.length ? callersOf(names) : new Map();
-  }
 
   /** @param {any} overview */
   function show(overview) {
@@ -63,7 +55,7 @@ export default async function render(page) {
       plots.isIdle() && overview.quorum && !overview.missing.length && firstSteps(),
       tiles(overview),
     );
-    update(lists, deniedCards(overview, callers), nodesCard(overview), alertsCard(overview));
+    update(lists, deniedCards(overview), nodesCard(overview), alertsCard(overview));
   }
 }
 

@@ -5,44 +5,18 @@ import { reading, severityBadge } from "../alerts/metrics.js";
 
 /** @typedef {import("../../kit.js").Child} Child */
 /** @typedef {{denied_limits: any[], denied_keys: any[]}} Denials */
-/** @typedef {Map<string, import("./callers.js").Shares>} Callers */
 
 const MAX_ROWS = 5;
 
 /** @param {Child[]} rows @param {string} empty */
 const list = (rows, empty) => (rows.length ? h("ul.overview-list", rows) : h("p.overview-quiet", icon("info"), empty));
 
-/** Names the limits without a ranked key that deny enough for one. @param {Denials} overview @returns {string[]} */
-export function limitsWithoutKeys({ denied_limits, denied_keys }) {
-  const floor = denied_keys[MAX_ROWS - 1]?.denials ?? 0;
-  return denied_limits
-    .filter(({ name, denials }) => denials > floor && !denied_keys.some(({ limit }) => limit === name))
-    .map(({ name }) => name);
-}
-
-/** @param {Denials} overview @param {Callers} callers */
-function deniedKeys(overview, callers) {
-  const wanted = limitsWithoutKeys(overview);
-  const found = overview.denied_limits.flatMap(({ name, denials }) =>
-    [...((wanted.includes(name) && callers.get(name)) || [])].map(([key, share]) => ({
-      limit: name,
-      key,
-      denials: Math.round(share * denials),
-    })),
-  );
-  return [...overview.denied_keys, ...found].filter(({ denials }) => denials).sort((a, b) => b.denials - a.denials);
-}
-
-/** @param {Denials} overview @param {Callers} callers */
-export function deniedCards(overview, callers) {
+/** @param {Denials} overview */
+export function deniedCards(overview) {
   const text = "Denials in the last minute";
   const limits = ranking(overview.denied_limits, ({ name }) => link("limit", { name }, userText(name)));
-  const keys = ranking(deniedKeys(overview, callers), ({ limit, key }) =>
-    link(
-      "limit",
-      { name: limit },
-      h("span.clip", h("bdi", key || "All requests"), h("span.muted", " · ", h("bdi", limit))),
-    ),
+  const keys = ranking(overview.denied_keys, ({ limit, key }) =>
+    link("limit", { name: limit }, h("span.clip", h("bdi", key), h("span.muted", " · ", h("bdi", limit)))),
   );
   return [
     card({ title: "Limits that deny most", text, actions: link("limits", {}, "All limits"), flush: true }, limits),
