@@ -152,3 +152,15 @@ test("the audit log is searched for the caller of a reset, a correction or a ban
   await page.getByRole("button", { name: "Time" }).click();
   await expect(entries.filter({ hasText: "Bucket reset" })).toHaveCount(2);
 });
+
+test("an acquire token of any prefix is flagged, as on the command line", async ({ page, node }) => {
+  await node.call("POST", "/v1/tokens", { name: "roaming", scopes: ["acquire"], prefixes: ["*"] });
+  await node.call("POST", "/v1/tokens", { name: "storefront", scopes: ["acquire"] });
+  await node.call("POST", "/v1/tokens", { name: "monitor", scopes: ["read"] });
+  await page.goto(`${node.url}/console/access`);
+
+  const row = (/** @type {string} */ name) => page.getByRole("row").filter({ hasText: name });
+  await expect(row("roaming")).toContainText("Any prefix, so it can evade its limits");
+  await expect(row("storefront")).toContainText("Prefix app");
+  await expect(row("monitor")).toContainText("Unrestricted");
+});

@@ -100,10 +100,12 @@ export function scopeBadges(scopes) {
   );
 }
 
-/** @param {{prefixes: string[], labels: Record<string, string>}} token */
-export function binding({ prefixes, labels }) {
+/** @param {{scopes: string[], prefixes: string[], labels: Record<string, string>}} token */
+export function binding({ scopes, prefixes, labels }) {
   const hasLabels = Object.keys(labels).length > 0;
-  if (!hasLabels && !prefixes.length) return h("span.muted", "Unrestricted");
+  // Limits are meant to hold for these tokens. An admin can change them anyway.
+  const needsPrefix = hasLabels || (scopes.includes("acquire") && !scopes.includes("admin"));
+  if (!needsPrefix && !prefixes.length) return h("span.muted", "Unrestricted");
   return [
     hasLabels && labelChips(labels),
     prefixes.length
