@@ -130,6 +130,30 @@ test("a file that is not UTF-8 asks for its encoding, and the command does the s
   }
 });
 
+test("a workbook with a hidden row asks what to do with it, and the command does the same", async ({ page, node }) => {
+  const dialog = page.getByRole("dialog");
+  await addQueue(node);
+  await page.goto(`${node.url}/console/batches`);
+  await press(page, "New batch");
+  // The prompts are "first", "second" and "third", and the row of "second" is hidden.
+  await choose(page, node, "prompts.xlsx", await readFile(new URL("harness/hidden-row.xlsx", import.meta.url)));
+  await expect(dialog.getByLabel("Hidden rows")).toBeVisible();
+  await expect(dialog).toContainText("row 3");
+
+  await dialog.getByLabel("Hidden rows").selectOption("include");
+  await expect(dialog).toContainText("3 messages");
+  await dialog.getByLabel("Hidden rows").selectOption("skip");
+  await expect(dialog).toContainText("2 messages");
+  await node.shell(await shownCommand(page));
+  await complete(page, node);
+
+  const { batches } = await node.get("/v1/batches");
+  expect(batches).toHaveLength(2);
+  for (const { id } of batches) {
+    await expectState(node, `/v1/batches/${id}/messages`, { messages: [{ prompt: "first" }, { prompt: "third" }] });
+  }
+});
+
 test("submitting again after a lost response creates no second batch", async ({ page, node }) => {
   await addQueue(node);
   await page.goto(`${node.url}/console/batches`);

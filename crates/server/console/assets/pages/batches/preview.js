@@ -11,11 +11,14 @@ const AUTO_ESTIMATE_BYTES = 8 << 20;
 /** The pause in typing after which the estimate is updated. */
 const TYPING_PAUSE_MS = 400;
 
+/** The file options that some files cannot be read without. */
+const REQUIRED_OPTIONS = ["encoding", "hidden_rows", "sheet"];
+
 /**
  * Keeps the first rows, the column buttons and the estimate in step with the form.
  * @param {import("../../kit.js").Field} prompt
  * @param {import("../../kit.js").Field} model
- * @param {import("../../kit.js").Field} encoding Is revealed when the file needs it.
+ * @param {import("../../kit.js").Field} encoding Its section is revealed when the file needs one of the options.
  */
 export function livePreview(prompt, model, encoding) {
   const [sample, columns] = [h("div.batches-slot"), h("div.batches-slot.batches-columns.row")];
@@ -36,7 +39,7 @@ export function livePreview(prompt, model, encoding) {
     const result = await send("/estimate", values, { signal }).catch((error) => error);
     if (signal.aborted) return;
     model.report(result.field === "model" ? result.message : "");
-    if (result.field === "encoding") encoding.el.closest("details")?.setAttribute("open", "");
+    if (REQUIRED_OPTIONS.includes(result.field)) encoding.el.closest("details")?.setAttribute("open", "");
     showEstimate(result instanceof Error ? problemView(result) : estimateView(result));
   }
 
