@@ -109,3 +109,15 @@ test("a bound token opens on its own buckets and cannot read others", async ({ p
   await page.goto(`${node.url}/console/bucket?label=user%3Dbob`);
   await expect(page.getByText("Your token does not have access").filter({ visible: true })).toHaveCount(1);
 });
+
+test("a secret key links to its bucket by its hash", async ({ page, node }) => {
+  await node.call("PUT", "/v1/limits/keys", { match: { endpoint: "export" }, by: "api_key", rate: "1/day" });
+  const request = { endpoint: "export", labels: { api_key: "canary42" } };
+  await expect.poll(async () => (await node.request("POST", "/v1/acquire", request)).status).toBe(429);
+
+  await page.goto(`${node.url}/console/limit?name=keys`);
+  await page.locator('a[href*="/bucket"]', { hasText: "(hidden " }).first().click();
+  await expect(page.getByLabel("Label value 1")).toHaveValue(/^\(hidden [0-9a-f]{12}\)$/);
+  await expect(page.getByText(/Passes again in/).first()).toBeVisible();
+  expect(page.url() + (await page.content())).not.toContain("canary");
+});

@@ -150,6 +150,24 @@ async fn secret_headers_stay_sealed_through_edits_rotation_and_restore() {
 }
 
 #[tokio::test]
+async fn a_restore_notices_a_changed_secret_header() {
+    let node = start_with_master_keys(Home::new(), MASTER_KEY);
+    let provider = Recording::add(&node.url, "p").await;
+    set(&node.url, Method::PATCH, "/v1/providers/p", &json!({"headers": {"Helicone-Auth": "first"}})).await;
+    let backup = node.get("/v1/backup").await.body;
+    set(&node.url, Method::PATCH, "/v1/providers/p", &json!({"headers": {"Helicone-Auth": "second"}})).await;
+
+    for (path, outcome, expected) in
+        [("/v1/restore", "kept", "second"), ("/v1/restore?replace=true", "restored", "first")]
+    {
+        let restored = node.post(path, backup.clone()).await.body;
+        assert!(restored[outcome].to_string().contains("provider p"), "{restored}");
+        chat(&node.url, "m", outcome).await;
+        assert_eq!(provider.last().headers["helicone-auth"], expected);
+    }
+}
+
+#[tokio::test]
 async fn an_unencrypted_header_is_hidden_until_a_rotation_encrypts_it() {
     let (provider, node) = (Provider::start(&[]), Node::start());
     let document = provider.document("p", &json!({"headers": {"X-Gateway-Key": "canary"}, "api_key": null}));
