@@ -1,5 +1,7 @@
 //! Decides when a replica takes a snapshot, so that its log can be purged.
 
+use openraft::async_runtime::WatchReceiver;
+
 use super::Replica;
 use crate::incoming_snapshot::drop_abandoned;
 
@@ -18,9 +20,16 @@ impl Replica {
         let state_bytes = self.state.encoded_bytes() as u64;
         let grown = self.log.bytes_since_purge();
         let threshold = if is_requested { MIN_SNAPSHOT_LOG_BYTES } else { self.snapshot_log_bytes.max(state_bytes) };
-        if grown > threshold || self.state.needs_snapshot() {
+        if grown > threshold && self.has_applied_since_snapshot() || self.state.needs_snapshot() {
             self.trigger_snapshot().await;
         }
+    }
+
+    /// A snapshot retains the latest entries. If they are large, the log stays above the threshold without a purge.
+    fn has_applied_since_snapshot(&self) -> bool {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        metrics.last_applied > metrics.snapshot
     }
 
     async fn trigger_snapshot(&self) {

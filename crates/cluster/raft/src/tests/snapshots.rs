@@ -71,6 +71,18 @@ async fn a_snapshot_retains_16_entries_and_the_next_waits_until_the_log_outgrows
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_idle_group_does_not_repeat_a_snapshot_that_purged_nothing() {
+    let node = Node::new();
+    let group = node.found(1).await;
+    commit(&group, 2 * SNAPSHOT_LOG_BYTES).await;
+    assert!(compacts(&node, &group, true).await);
+    assert!(!compacts(&node, &group, true).await);
+
+    commit(&group, ENTRY_BYTES).await;
+    assert!(compacts(&node, &group, true).await);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_group_does_not_open_with_a_gap_between_its_snapshot_and_its_log() {
     let node = Node::new();
     let group = node.open(Founding::LateFounder).await;
