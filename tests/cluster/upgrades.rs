@@ -5,6 +5,7 @@
 
 mod baseline_data;
 mod contents;
+mod counting;
 mod defaults;
 mod matching;
 mod rolling;

@@ -12,10 +12,10 @@ use crate::{
 pub const MAX_COUNTER_OPERATIONS: usize = 500;
 
 /// The largest integer that every JSON parser reads exactly.
-const MAX_AMOUNT: u64 = (1 << 53) - 1;
+const MAX_AMOUNT: i64 = (1 << 53) - 1;
 
 /// Fifty years.
-const MAX_LIFETIME_MS: u64 = 50 * 365 * 86_400_000;
+const MAX_LIFETIME_MS: i64 = 50 * 365 * 86_400_000;
 
 /// The body of `POST /v1/counters`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,32 +47,37 @@ pub struct CounterOperation<'a> {
     #[serde(borrow, default)]
     #[cfg_attr(feature = "openapi", schema(schema_with = crate::schemas::labels))]
     pub labels: Labels<'a>,
-    /// The operand that `add`, `refund` and `set` require, up to 2^53 - 1. A count stops there, too.
+    /// The operand that `add`, `refund` and `set` require, up to 2^53 - 1. For `add` and `set` it can be as far below 0. A
+    /// count stops at these bounds, too.
     #[serde(default, deserialize_with = "some_amount", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
-    pub amount: Option<u64>,
+    pub amount: Option<i64>,
     /// For `set`, and for an `add` that creates the counter: its lifetime, from 1 ms to 50 years. Without it, the
     /// counter never expires.
     #[serde(default, deserialize_with = "some_lifetime", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false, minimum = 1))]
     pub ttl_ms: Option<u64>,
     /// For `add`: the highest count that the caller admits. The node adds regardless, and records the caller's decision
-    /// for the console.
-    #[serde(default, deserialize_with = "some_amount", skip_serializing_if = "Option::is_none")]
+    /// for the console. If a counter without an expiry is within the limit, it gets the lifetime `ttl_ms`.
+    #[serde(default, deserialize_with = "some_limit", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub limit: Option<u64>,
     /// For an `add` with `limit` and `ttl_ms`: whether a count above the limit restarts the lifetime.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub extend: bool,
+    /// Like `extend`, but the lifetime doubles with each further hit: `ttl_ms` at 1 above the limit, twice that at 2
+    /// above it, and so on up to 50 years. It cannot be combined with `extend`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub backoff: bool,
 }
 
-/// `add` increases the count, from 0 if the counter does not exist. `refund` decreases it down to 0, and creates no
+/// `add` adds to the count, which is 0 if the counter does not exist. `refund` decreases it down to 0, and creates no
 /// counter. `set` replaces the count and its lifetime. `get` reads the counter, and `delete` reads and removes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum CounterAction {
-    /// Increases the count.
+    /// Adds to the count.
     Add,
     /// Decreases the count.
     Refund,
@@ -99,10 +104,10 @@ pub struct CountersAnswer {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct CounterResult {
-    /// The count. Omitted if the counter does not exist, or the operation failed.
+    /// The count, which can be negative. Omitted if the counter does not exist, or the operation failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
-    pub count: Option<u64>,
+    pub count: Option<i64>,
     /// Milliseconds until the counter expires. Omitted if it never does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
@@ -141,10 +146,12 @@ impl CounterOperation<'_> {
         if has_amount && self.amount.is_none() {
             return Err(FieldError::new("amount", "is required for this action"));
         }
+        let min_amount = if self.action == Refund { 0 } else { -MAX_AMOUNT };
+        let signed = |number: Option<u64>| number.map(|number| number.try_into().unwrap_or(i64::MAX));
         for (field, value, applies, range) in [
-            ("amount", self.amount, has_amount, 0..=MAX_AMOUNT),
-            ("ttl_ms", self.ttl_ms, matches!(self.action, Add | Set), 1..=MAX_LIFETIME_MS),
-            ("limit", self.limit, self.action == Add, 0..=MAX_AMOUNT),
+            ("amount", self.amount, has_amount, min_amount..=MAX_AMOUNT),
+            ("ttl_ms", signed(self.ttl_ms), matches!(self.action, Add | Set), 1..=MAX_LIFETIME_MS),
+            ("limit", signed(self.limit), self.action == Add, 0..=MAX_AMOUNT),
         ] {
             if value.is_some() && !applies {
                 return Err(FieldError::new(field, "does not apply to this action"));
@@ -153,8 +160,13 @@ impl CounterOperation<'_> {
                 return Err(FieldError::new(field, format!("must be from {} to {}", range.start(), range.end())));
             }
         }
-        if self.extend && (self.limit.is_none() || self.ttl_ms.is_none()) {
-            return Err(FieldError::new("extend", "needs `limit` and `ttl_ms`"));
+        for (field, is_set) in [("extend", self.extend), ("backoff", self.backoff)] {
+            if is_set && (self.limit.is_none() || self.ttl_ms.is_none()) {
+                return Err(FieldError::new(field, "needs `limit` and `ttl_ms`"));
+            }
+        }
+        if self.extend && self.backoff {
+            return Err(FieldError::new("backoff", "cannot be combined with `extend`"));
         }
         Ok(())
     }
@@ -164,13 +176,21 @@ fn default_prefix() -> Cow<'static, str> {
     Cow::Borrowed(DEFAULT_PREFIX)
 }
 
-/// Reads an amount or a limit. Unlike the general reader's error, this one states the range that `validate` checks.
-fn some_amount<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
+/// Reads an amount. Like the readers in [`integer`], it accepts `1.0` and `1e3`. Every valid amount is exact as a float.
+fn some_amount<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<i64>, D::Error> {
+    let invalid = || de::Error::custom(format!("must be a whole number from -{MAX_AMOUNT} to {MAX_AMOUNT}"));
+    let number = f64::deserialize(deserializer).map_err(|_| invalid())?;
+    let magnitude = integer::from_float(number.abs()).and_then(|magnitude| i64::try_from(magnitude).ok());
+    magnitude.map(|magnitude| Some(if number < 0.0 { -magnitude } else { magnitude })).ok_or_else(invalid)
+}
+
+/// Reads a limit. Unlike the general reader's error, this one states the range that `validate` checks.
+fn some_limit<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
     let invalid = || de::Error::custom(format!("must be a whole number from 0 to {MAX_AMOUNT}"));
     integer::some_whole(deserializer).map_err(|_| invalid())
 }
 
-/// Like [`some_amount`], for a lifetime.
+/// Like [`some_limit`], for a lifetime.
 fn some_lifetime<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
     let invalid = || de::Error::custom(format!("must be a whole number from 1 to {MAX_LIFETIME_MS}"));
     integer::some_whole(deserializer).map_err(|_| invalid())

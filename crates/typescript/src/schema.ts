@@ -112,7 +112,7 @@ export interface components {
          */
         Consistency: "exact" | "eventual";
         /**
-         * @description `add` increases the count, from 0 if the counter does not exist. `refund` decreases it down to 0, and creates no
+         * @description `add` adds to the count, which is 0 if the counter does not exist. `refund` decreases it down to 0, and creates no
          *     counter. `set` replaces the count and its lifetime. `get` reads the counter, and `delete` reads and removes it.
          * @enum {string}
          */
@@ -123,9 +123,15 @@ export interface components {
             action: components["schemas"]["CounterAction"];
             /**
              * Format: int64
-             * @description The operand that `add`, `refund` and `set` require, up to 2^53 - 1. A count stops there, too.
+             * @description The operand that `add`, `refund` and `set` require, up to 2^53 - 1. For `add` and `set` it can be as far below 0. A
+             *     count stops at these bounds, too.
              */
             amount?: number;
+            /**
+             * @description Like `extend`, but the lifetime doubles with each further hit: `ttl_ms` at 1 above the limit, twice that at 2
+             *     above it, and so on up to 50 years. It cannot be combined with `extend`.
+             */
+            backoff?: boolean;
             /** @description Endpoint of the counter. No configured limit, breaker or penalty applies to it. */
             endpoint: string;
             /** @description For an `add` with `limit` and `ttl_ms`: whether a count above the limit restarts the lifetime. */
@@ -137,7 +143,7 @@ export interface components {
             /**
              * Format: int64
              * @description For `add`: the highest count that the caller admits. The node adds regardless, and records the caller's decision
-             *     for the console.
+             *     for the console. If a counter without an expiry is within the limit, it gets the lifetime `ttl_ms`.
              */
             limit?: number;
             /**
@@ -151,7 +157,7 @@ export interface components {
         CounterResult: {
             /**
              * Format: int64
-             * @description The count. Omitted if the counter does not exist, or the operation failed.
+             * @description The count, which can be negative. Omitted if the counter does not exist, or the operation failed.
              */
             count?: number;
             /**

@@ -12,7 +12,7 @@ use tollgate_test_support::provider::Provider;
 use tollgate_test_support::wait::until;
 
 use super::contents::{assert_kept, completed, configured, describe, fill, must, submit};
-use super::{baseline, matching, running};
+use super::{baseline, counting, matching, running};
 use crate::load::{Load, put_limits};
 use crate::rolling::{CLIENTS_WAIT, check_answers, restart};
 
@@ -90,6 +90,7 @@ async fn a_rolling_upgrade_and_its_rollback_over_admit_nothing_and_lose_nothing(
         completed(&cluster, &batch).await;
         if step == 1 {
             matching::assert_enforced(&cluster).await;
+            counting::assert_shared(&cluster).await;
             let unfinished = tollgate_test_support::binary::run(&cluster.urls()[2], "cluster finalize --timeout 1s", 1);
             assert!(unfinished.contains("not finalized"), "{unfinished}");
         }

@@ -21,4 +21,4 @@ pub use reply::Reply;
 pub use script::{Script, ScriptCall, ScriptRunner};
 pub use slot::{Slot, StepClock, Window};
 pub use step::{Call, CounterStep, StepKey};
-pub use tally::{Tallied, Tally};
+pub use tally::{Excess, Tallied, Tally};

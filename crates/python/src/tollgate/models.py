@@ -34,7 +34,7 @@ Calendar = str
 #: The guarantee that a limit provides when a node fails.
 Consistency = Literal["exact", "eventual"]
 
-#: `add` increases the count, from 0 if the counter does not exist. `refund` decreases it down to 0, and creates no
+#: `add` adds to the count, which is 0 if the counter does not exist. `refund` decreases it down to 0, and creates no
 #: counter. `set` replaces the count and its lifetime. `get` reads the counter, and `delete` reads and removes it.
 CounterAction = Literal["add", "refund", "set", "get", "delete"]
 
@@ -875,7 +875,8 @@ class CounterOperation:
     action: CounterAction
     #: Endpoint of the counter. No configured limit, breaker or penalty applies to it.
     endpoint: str
-    #: The operand that `add`, `refund` and `set` require, up to 2^53 - 1. A count stops there, too.
+    #: The operand that `add`, `refund` and `set` require, up to 2^53 - 1. For `add` and `set` it can be as far below
+    #: 0. A count stops at these bounds, too.
     amount: Optional[int] = None
     #: For an `add` with `limit` and `ttl_ms`: whether a count above the limit restarts the lifetime.
     extend: Optional[bool] = None
@@ -883,18 +884,21 @@ class CounterOperation:
     #: booleans are converted to strings.
     labels: Optional[dict[str, str]] = None
     #: For `add`: the highest count that the caller admits. The node adds regardless, and records the caller's
-    #: decision for the console.
+    #: decision for the console. If a counter without an expiry is within the limit, it gets the lifetime `ttl_ms`.
     limit: Optional[int] = None
     #: For `set`, and for an `add` that creates the counter: its lifetime, from 1 ms to 50 years. Without it, the
     #: counter never expires.
     ttl_ms: Optional[int] = None
+    #: Like `extend`, but the lifetime doubles with each further hit: `ttl_ms` at 1 above the limit, twice that at 2
+    #: above it, and so on up to 50 years. It cannot be combined with `extend`.
+    backoff: Optional[bool] = None
 
 
 @dataclass(frozen=True)
 class CounterResult:
     """The counter after an operation, or before its deletion."""
 
-    #: The count. Omitted if the counter does not exist, or the operation failed.
+    #: The count, which can be negative. Omitted if the counter does not exist, or the operation failed.
     count: Optional[int] = None
     #: Why the operation failed. With status 503 it was not applied. With 504 it may have been, so a retry can count
     #: twice.

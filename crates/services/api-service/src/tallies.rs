@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tollgate_api::{CounterAction, CounterOperation, CountersRequest};
-use tollgate_counters::{Call, Tallied, Tally};
+use tollgate_api::{CounterAction, CounterOperation, CountersRequest, FieldError};
+use tollgate_counters::{Call, Excess, Tallied, Tally};
 use tollgate_limiter::{Algorithm, BucketStatus, Costs, Limit, LimitName, Quota, ShardId};
 use tollgate_node::{InlineLimit, LimitVerdict, Request, Verdict, join_all_yielding};
 
@@ -35,9 +35,9 @@ impl ApiService {
 
         let step = |(name, places): (String, Vec<usize>)| async move {
             let calls = places.iter().map(|&place| Call::Tally(tally_of(&request.operations[place]))).collect();
-            let replies = match self.admit_steps(1) {
+            let replies = match self.check_cluster_version(request, &places).and_then(|()| self.admit_steps(1)) {
                 Ok(()) => self.count(space, &[name.as_bytes()], calls).await,
-                Err(overloaded) => Err(overloaded),
+                Err(rejected) => Err(rejected),
             };
             let tallied: Result<Vec<_>, _> = replies.map(|replies| replies.iter().map(Tallied::from_reply).collect());
             for (&place, tallied) in places.iter().zip(tallied.iter().flatten()) {
@@ -48,18 +48,37 @@ impl ApiService {
         join_all_yielding(counters.into_iter().map(step).collect::<Vec<_>>()).await
     }
 
+    /// Rejects the operations that a leader of the previous release cannot run, until the cluster version has risen.
+    fn check_cluster_version(&self, request: &CountersRequest<'_>, places: &[usize]) -> Result<(), NotDecided> {
+        let newer_field = |&place: &usize| {
+            let operation = &request.operations[place];
+            let is_negative = operation.amount.is_some_and(i64::is_negative);
+            is_negative.then_some("amount").or(operation.backoff.then_some("backoff")).map(|field| (place, field))
+        };
+        match places.iter().find_map(newer_field) {
+            Some((place, field)) if !self.node.is_finalized() => {
+                let problem = "this value needs the new release on every node; finish the upgrade, and check it with \
+                    `tollgate cluster finalize`";
+                Err(FieldError::new(format!("operations[{place}].{field}"), problem).into())
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Records the decision that the caller draws from an `add` with a `limit`, as that of an inline fixed window.
     fn record_hit(&self, prefix: &str, operation: &CounterOperation<'_>, tallied: Option<Tallied>) -> Option<()> {
         let (capacity, Tallied { count, ttl_ms }) = (operation.limit?, tallied?);
+        // A negative amount is no hit.
+        let hits = u64::try_from(operation.amount?).ok()?;
         let nanos = |ms: u64| ms.cast_signed() * 1_000_000;
         let quota = Quota::new(capacity.max(1), nanos(operation.ttl_ms?)).ok()?;
         let limit =
             Limit { is_ban: capacity == 0, ..Limit::new(LimitName::inline(), Algorithm::FixedWindow(quota, None)) };
 
-        let (allowed, reset_after_ns) = (count <= capacity, ttl_ms.map_or(BucketStatus::NEVER, nanos));
+        let (allowed, reset_after_ns) = (count <= capacity.cast_signed(), ttl_ms.map_or(BucketStatus::NEVER, nanos));
         let status = BucketStatus {
             limit: capacity,
-            remaining: capacity.saturating_sub(count),
+            remaining: capacity.saturating_sub(count.max(0).cast_unsigned()),
             retry_after_ns: if allowed { 0 } else { reset_after_ns },
             reset_after_ns,
         };
@@ -68,7 +87,7 @@ impl ApiService {
             prefix,
             endpoint: &operation.endpoint,
             labels: &operation.labels,
-            costs: Costs::new(operation.amount, &[]),
+            costs: Costs::of_requests(hits),
             inline: &inline,
             keyed: &[],
             tenant: None,
@@ -96,9 +115,14 @@ fn tally_of(operation: &CounterOperation<'_>) -> Tally {
     let (amount, ttl_ms) = (operation.amount.unwrap_or(0), operation.ttl_ms);
     match operation.action {
         CounterAction::Add => {
-            Tally::Add { amount, ttl_ms, extends_above: operation.limit.filter(|_| operation.extend) }
+            let excess = match (operation.backoff, operation.extend) {
+                (true, _) => Excess::Doubles,
+                (false, true) => Excess::Restarts,
+                (false, false) => Excess::Ignored,
+            };
+            Tally::Add { amount, ttl_ms, limit: operation.limit, excess }
         }
-        CounterAction::Refund => Tally::Refund(amount),
+        CounterAction::Refund => Tally::Refund(amount.unsigned_abs()),
         CounterAction::Set => Tally::Set { count: amount, ttl_ms },
         CounterAction::Get => Tally::Get,
         CounterAction::Delete => Tally::Delete,

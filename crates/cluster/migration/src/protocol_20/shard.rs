@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use tollgate_counters::{CounterStep, Reply};
+use tollgate_counters::Reply;
 use tollgate_limiter::{
     AcquireOrigin, BucketId, BucketStatus, Correction, Credit, Receipt, Settled, Settlement, ShardId, ShardTime,
 };
@@ -15,6 +15,7 @@ use tollgate_shard::{
     Seniority, SettleFailure, ShardRequest, ShardResponse, Unavailable,
 };
 
+use super::counters::CounterStep;
 use crate::frozen::Frozen;
 
 #[derive(Deserialize, Serialize)]
@@ -66,7 +67,7 @@ enum Request {
     AcquireAll(Vec<RequestPart>),
     Correct(BucketId, u128, Correction),
     Queue(Acquire, AcquireOrigin, Seniority),
-    Count(Arc<CounterStep>),
+    Count(CounterStep),
 }
 
 frozen_enum! {
@@ -74,17 +75,19 @@ frozen_enum! {
     same {
         Departed(bucket, requester), StillWaits(bucket), Refund(receipt), Release(hold), Confirm(hold),
         Settle(settlement), Return(receipt, hold), Reset(bucket, id), Renew(receipt, ttl_ns), Credit(credit),
-        Check(acquire, origin), AcquireAll(parts), Correct(bucket, id, correction), Count(step),
+        Check(acquire, origin), AcquireAll(parts), Correct(bucket, id, correction),
     }
     up {
         Request::Acquire(acquire) => ShardRequest::Acquire(acquire, AcquireOrigin::default(), None),
         Request::AcquireFrom(acquire, origin) => ShardRequest::Acquire(acquire, origin, None),
         Request::Queue(acquire, origin, seniority) => ShardRequest::Acquire(acquire, origin, Some(seniority)),
+        Request::Count(step) => ShardRequest::Count(Arc::new(step.up()?)),
         Request::AcquirePart(..) | Request::Keep(_) | Request::Cancel(..) => return None,
     }
     down {
         ShardRequest::Acquire(acquire, origin, None) => Request::AcquireFrom(acquire, origin),
         ShardRequest::Acquire(acquire, origin, Some(seniority)) => Request::Queue(acquire, origin, seniority),
+        ShardRequest::Count(step) => Request::Count(Frozen::down(Arc::unwrap_or_clone(step))?),
     }
 }
 
