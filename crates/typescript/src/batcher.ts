@@ -10,8 +10,6 @@ export type Result = components["schemas"]["CounterResult"];
 
 /** The server's bound. With the longest labels, so many still fit into its 1 MiB for a body. */
 const MAX_OPERATIONS = 500;
-/** A second hit can only deny more. A second refund, block or deletion could free units. */
-const REPEATABLE_ACTIONS = ["add", "get"];
 /** The `Retry-After` of a node's 503, which the result of an operation lacks. */
 const RETRY_AFTER_MS = 1_000;
 
@@ -103,8 +101,9 @@ class Batch implements Call {
   }
 }
 
-function isRepeatable({ operation }: Waiter): boolean {
-  return REPEATABLE_ACTIONS.includes(operation.action);
+/** A second hit can only deny more. A second refund, reward, block or deletion could free units. */
+function isRepeatable({ operation: { action, amount = 0 } }: Waiter): boolean {
+  return action === "get" || (action === "add" && amount >= 0);
 }
 
 function settle({ operation, resolve, reject }: Waiter, result: Result | undefined): void {

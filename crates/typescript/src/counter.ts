@@ -1,7 +1,6 @@
 import type { Operation, Result } from "./batcher.js";
 import type { Client } from "./client.js";
 import { UsageError } from "./errors.js";
-import type { Failures } from "./failures.js";
 import { labelValue } from "./label.js";
 import { checkInteger } from "./options.js";
 
@@ -10,7 +9,7 @@ const MAX_DURATION_MS = 50 * 365 * 86_400_000;
 
 /** The state of a key. */
 export interface Count {
-  /** The hits in the window, including denied ones. */
+  /** The hits in the window, including denied ones. Rewards can make it negative. */
   hits: number;
   /** The time until the window ends, or -1 if it never does. */
   ttlMs: number;
@@ -21,13 +20,13 @@ export interface Window {
   windowMs?: number | undefined;
   /** The limit, which the console shows. The library enforces it. */
   limit?: number | undefined;
-  /** Whether a hit above the limit restarts the window. */
-  extend?: boolean | undefined;
+  /** What a hit above the limit does: `extend` restarts the window, and `backoff` also doubles it each time. */
+  excess?: "extend" | "backoff" | undefined;
 }
 
 /** The counts of one limiter. It validates every operation, because the server would reject a whole batch for one. */
 export class Counter {
-  /** The refunds, resets and blocks in flight by key. Callers may not await them, but the key's next hit must see them. */
+  /** The refunds, rewards, resets and blocks in flight by key. Callers may not await them, but the key's next hit must see them. */
   private readonly changes = new Map<string, Promise<unknown>>();
   private readonly limiter: string | Promise<string>;
 
@@ -47,12 +46,13 @@ export class Counter {
     );
   }
 
-  async add(key: string, hits: number, { windowMs, limit, extend }: Window): Promise<Count> {
+  async add(key: string, hits: number, { windowMs, limit, excess }: Window): Promise<Count> {
     const operation: Partial<Operation> = { amount: checkHits(hits), ttl_ms: lifetimeMs(windowMs) };
     if (limit !== undefined && !Number.isNaN(limit)) {
       operation.limit = Math.min(Math.max(Math.floor(limit), 0), Number.MAX_SAFE_INTEGER);
-      if (extend) operation.extend = true;
+      if (excess) operation[excess] = true;
     }
+    if (hits < 0) return (await this.change("add", key, operation)) as Count;
     if (this.changes.has(key)) await this.changes.get(key);
     return (await this.send("add", key, operation)) as Count;
   }
@@ -62,24 +62,13 @@ export class Counter {
     return this.send("get", key);
   }
 
-  async refund(key: string, hits: number): Promise<Count> {
-    return (await this.change("refund", key, { amount: checkHits(hits) })) ?? { hits: 0, ttlMs: 0 };
+  /** Takes back one hit, if the key has any. */
+  async refund(key: string): Promise<Count> {
+    return (await this.change("refund", key, { amount: 1 })) ?? { hits: 0, ttlMs: 0 };
   }
 
   async set(key: string, hits: number, windowMs: number | undefined): Promise<Count> {
     return (await this.change("set", key, { amount: checkHits(hits), ttl_ms: lifetimeMs(windowMs) })) as Count;
-  }
-
-  /**
-   * Gives the `count` that a hit returned a new lifetime. If that fails, the hit's decision stands.
-   *
-   * The server cannot change only a lifetime, so this overwrites hits that other processes add in the meantime.
-   */
-  restart(key: string, count: Count, windowMs: number, failures: Failures): Promise<Count> {
-    return this.set(key, count.hits, windowMs).catch((error) => {
-      failures.report(error);
-      return count;
-    });
   }
 
   /** Returns the key's last state. */
@@ -112,7 +101,7 @@ export function lifetimeMs(windowMs: number | undefined): number | undefined {
 }
 
 function checkHits(hits: number): number {
-  return checkInteger("the number of hits", hits, 0, Number.MAX_SAFE_INTEGER);
+  return checkInteger("the number of hits", hits, Number.MIN_SAFE_INTEGER, Number.MAX_SAFE_INTEGER);
 }
 
 function countOf({ count, ttl_ms: ttlMs = -1 }: Result): Count | undefined {

@@ -99,7 +99,7 @@ export class TollgateStore {
   /** It never rejects: up to version 8.6, the library leaves that unhandled, which ends the process. */
   async decrement(key: string): Promise<void> {
     try {
-      await this.initialized().counter.refund(callerText(key), 1);
+      await this.initialized().counter.refund(callerText(key));
     } catch (error) {
       this.failures.report(error);
     }

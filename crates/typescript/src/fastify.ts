@@ -1,7 +1,7 @@
 /** A store for @fastify/rate-limit. */
 
 import { Client } from "./client.js";
-import { type Count, Counter, lifetimeMs } from "./counter.js";
+import { type Count, Counter, lifetimeMs, type Window } from "./counter.js";
 import { TollgateError, UnavailableError, UsageError } from "./errors.js";
 import { FAILURE_OPTIONS, type FailureOptions, Failures, failingCount } from "./failures.js";
 import { callerText } from "./label.js";
@@ -76,15 +76,10 @@ class Store implements FastifyStore {
 
   incr(key: string, callback: Callback, first: number, second: number): void {
     const window = this.window(first, second);
-    const { limit, windowMs } = window;
     this.respond(callback, async () => {
       if (second === undefined) throw new UsageError("the Tollgate store needs @fastify/rate-limit 9 or later");
-      if (Number.isNaN(limit)) throw new UsageError("max must be a number");
-      const count = await this.counter.add(callerText(key), 1, window);
-      const { exponentialBackoff, continueExceeding } = this.limiter;
-      if (!exponentialBackoff || continueExceeding || count.hits <= limit) return count;
-      const backoffMs = windowMs * 2 ** (count.hits - limit - 1);
-      return this.counter.restart(callerText(key), count, backoffMs, this.application.failures);
+      if (Number.isNaN(window.limit)) throw new UsageError("max must be a number");
+      return this.counter.add(callerText(key), 1, window);
     });
   }
 
@@ -93,7 +88,7 @@ class Store implements FastifyStore {
   }
 
   decr(key: string, callback: Callback): void {
-    this.respond(callback, () => this.counter.refund(callerText(key), 1));
+    this.respond(callback, () => this.counter.refund(callerText(key)));
   }
 
   child(limiter: object): FastifyStore {
@@ -101,7 +96,7 @@ class Store implements FastifyStore {
   }
 
   /** The plugin passes `timeWindow, max` since version 10, and `max, ban` in version 9. */
-  private window(first: number, second: number) {
+  private window(first: number, second: number): Window {
     const { max, timeWindow, ban, continueExceeding, exponentialBackoff } = this.limiter;
     const hasOneWindow = typeof timeWindow === "number";
     // If the numbers fit both, an option that version 9 lacks decides.
@@ -109,7 +104,7 @@ class Store implements FastifyStore {
     return {
       limit: Number(typeof max === "number" ? max : isVersion9 ? first : second),
       windowMs: Number(hasOneWindow ? timeWindow : first),
-      extend: continueExceeding,
+      excess: continueExceeding ? "extend" : exponentialBackoff ? "backoff" : undefined,
     };
   }
 

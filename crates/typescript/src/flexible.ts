@@ -78,10 +78,8 @@ export class RateLimiterTollgate extends StoreBase {
         );
       }
       // A block sets one point more than the limit, which may be a fraction.
-      if (replaces)
-        return this.counter.set(key, points > this.points ? Math.ceil(points) : Math.max(points, 0), windowMs);
-      if (points < 0) return this.counter.refund(key, -points);
-      return this.add(key, points, windowMs);
+      if (replaces) return this.counter.set(key, points > this.points ? Math.ceil(points) : points, windowMs);
+      return this.counter.add(key, points, { windowMs, limit: Number(this.points) });
     };
     // An allowed hit counts as the key's first, which `execEvenly` does not delay.
     return this.failures.guard(call, { hits: Math.min(Math.max(points, 0), this.points), ttlMs: 0 });
@@ -109,12 +107,5 @@ export class RateLimiterTollgate extends StoreBase {
   ): void {
     if (error instanceof UnavailableError) super._handleError(error, method, resolve, reject, ...parameters);
     else reject(error);
-  }
-
-  /** A count from before the limiter had a duration gets one. Above the limit, it is a permanent block, and stays. */
-  private async add(key: string, points: number, windowMs: number | undefined): Promise<Count> {
-    const count = await this.counter.add(key, points, { windowMs, limit: Number(this.points) });
-    const lacksWindow = count.ttlMs === -1 && windowMs !== undefined && count.hits - points <= this.points;
-    return lacksWindow ? this.counter.restart(key, count, windowMs, this.failures) : count;
   }
 }

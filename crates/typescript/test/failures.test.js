@@ -189,6 +189,14 @@ test("the next node gets the operations that were not applied, and the hits that
   assert.deepEqual([await limiter.get("ann"), await limiter.get("joe")], [null, null]);
 });
 
+test("a reward with an unknown outcome is not sent again", async (t) => {
+  const first = await listen(t, (_request, response) => response.end(JSON.stringify(failed(504))));
+  const next = await startNode();
+  const storeClient = new Client({ url: [first.url, next.url], deadlineMs: DEADLINE_MS, discover: false });
+  const limiter = new RateLimiterTollgate({ storeClient, keyPrefix: "lost", points: 9, duration: 3600, onError() {} });
+  await assert.rejects(limiter.reward("ann"), { maybeCharged: true });
+});
+
 test("a rejected call, a rejected operation or a response without a count lets no request pass", async (t) => {
   for (const [status, body, name, message] of [
     [404, { status: 404, detail: "no such route" }, "RejectedError", /404: no such route/],

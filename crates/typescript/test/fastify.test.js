@@ -5,12 +5,12 @@ import { promisify } from "node:util";
 import rateLimit from "@fastify/rate-limit";
 import Fastify from "fastify";
 import rateLimit9 from "fastify-rate-limit-9";
-import { UnavailableError } from "tollgate";
+import { Client } from "tollgate";
 import { tollgateStore } from "tollgate/fastify";
 import { inTurn } from "./harness/network.js";
 import { startNode, startRedis } from "./harness/nodes.js";
 
-const [{ client }, redis] = await Promise.all([startNode(), startRedis()]);
+const [{ client, url }, redis] = await Promise.all([startNode(), startRedis()]);
 const HOUR_MS = 3_600_000;
 const HEADERS = ["x-ratelimit-limit", "x-ratelimit-remaining", "ratelimit-limit", "ratelimit-remaining"];
 const ok = async () => "ok";
@@ -108,7 +108,7 @@ scenario(
 /** Runs `run` with the plugin's options for a store, first on Tollgate and then on Redis. */
 function onBothStores(name, expected, run) {
   test(`as with the Redis store: ${name}`, async () => {
-    assert.deepEqual(await run(() => ({ store: tollgateStore({ client, name }) })), expected);
+    assert.deepEqual(await run((own = client) => ({ store: tollgateStore({ client: own, name }) })), expected);
     assert.deepEqual(await run(() => ({ redis, nameSpace: name })), expected);
   });
 }
@@ -156,21 +156,22 @@ test("exponentialBackoff stops at 50 years", async () => {
   assert.deepEqual(await backoffs({ store }, [30]), [50 * 365 * 24]);
 });
 
-test("a denial stands if its backoff is not stored", async () => {
-  const failing = Object.create(client);
-  failing._count = (operation) =>
-    operation.action === "set"
-      ? Promise.reject(new UnavailableError("lost", { maybeCharged: true }))
-      : client._count(operation);
-  const errors = [];
-  const store = tollgateStore({
-    client: failing,
-    name: "lost backoff",
-    fallback: "allow",
-    onError: (error) => errors.push(error.name),
+onBothStores("each of the concurrent denials of several processes doubles the backoff", 128, async (store) => {
+  const apps = await inTurn(Array(4), async () => {
+    const options = { global: false, max: 0, timeWindow: HOUR_MS, exponentialBackoff: true };
+    const app = await Fastify().register(rateLimit, { ...options, ...store(new Client({ url })) });
+    const check = app.createRateLimit();
+    return app.get("/", async (request) => check(request, { increment: !("read" in request.query) }));
   });
-  const seen = await observe({ store, max: 1, exponentialBackoff: true }, () => {}, hits(2));
-  assert.deepEqual([seen.map(({ status }) => status), errors], [[200, 429], ["UnavailableError"]]);
+  await Promise.all([...apps, ...apps].map((app) => app.inject("/")));
+  return Math.round((await apps[0].inject("/?read")).json().ttl / HOUR_MS);
+});
+
+test("a denial and its backoff are one operation", async (t) => {
+  const sent = t.mock.method(client, "_count");
+  const store = tollgateStore({ client, name: "one operation" });
+  await observe({ store, max: 1, exponentialBackoff: true }, () => {}, hits(3));
+  assert.equal(sent.mock.callCount(), 3);
 });
 
 test("with continueExceeding or exponentialBackoff, only a denied hit restarts the window", async () => {

@@ -64,6 +64,7 @@ scenario("no duration", { duration: 0 }, "consume consume consume get", "++-+");
 scenario("delete", {}, "delete consume:2 consume delete get consume", "++-+++");
 scenario("penalty", { points: 5 }, "penalty:2 consume penalty:4 consume", "+++-");
 scenario("reward", { points: 5 }, "consume:3 consume:2 reward:3 consume:3 consume reward:2 consume", "++++-++");
+scenario("a reward grants extra points", {}, "reward:2 get consume:4 consume", "+++-");
 scenario("set", { points: 5 }, `consume set:4:${HOUR} get consume consume`, "++++-");
 scenario("block", {}, "block:7200 consume delete consume block:36000 get block:7200 get", "+-++++++");
 scenario("set above the limit", {}, "set:9:7200 get consume", "++-");
@@ -179,18 +180,11 @@ test("an invalid call is an error, which no insurance limiter hides", async () =
   }
 });
 
-test("a reward stops at no hits, even from another process, and starts no window", async () => {
-  const [limiter, other] = [tollgate("rewards"), tollgate("rewards")];
-  assert.equal((await limiter.reward("ann")).consumedPoints, 0);
-  assert.equal(await limiter.get("ann"), null);
-  await limiter.consume("ann");
-  assert.equal((await other.reward("ann", 2)).consumedPoints, 0);
-});
-
-test("a hit waits for a delete or block that its caller did not await", async () => {
+test("a hit waits for a delete, reward or block that its caller did not await", async () => {
   const limiter = tollgate("unawaited");
   await limiter.consume("ann", 2);
   await Promise.all([limiter.delete("ann"), limiter.consume("ann")]);
+  await Promise.all([limiter.reward("ann", 9), limiter.consume("ann", 10)]);
   await Promise.all([limiter.block("ann", HOUR), assert.rejects(limiter.consume("ann"), RateLimiterRes)]);
 });
 
@@ -219,6 +213,20 @@ onBothStores("edited points or duration keep counts and blocks", ["+2 1", "-7 9"
 onBothStores("a count without an end gets the new duration", ["+2 1", "-3 1"], async (create) => {
   await create({ points: 2, duration: 0 }).consume("ann");
   return inTurn(Array(2), () => outcome(create({ points: 2, duration: HOUR }), "ann"));
+});
+
+onBothStores("a new duration loses no concurrent hit", 21, async (create) => {
+  await create({ points: 50, duration: 0 }).consume("ann");
+  const limiter = create({ points: 50, duration: HOUR });
+  await Promise.all([1, 2].map((waitMs) => sleep(waitMs).then(() => inTurn(Array(10), () => limiter.consume("ann")))));
+  return (await limiter.get("ann")).consumedPoints;
+});
+
+onBothStores("rewards and set go below 0", ["+-2 1", "+2 1", "-3 1", "+-4 2"], async (create) => {
+  const limiter = create({ points: 2, duration: HOUR });
+  await limiter.reward("ann", 3);
+  await limiter.set("bob", -5, 2 * HOUR);
+  return [...(await inTurn([1, 4, 1], (points) => outcome(limiter, "ann", points))), await outcome(limiter, "bob")];
 });
 
 onBothStores("points as a string", ["+2 1", "-4 1", true, true, true], async (create) => {
