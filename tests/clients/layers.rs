@@ -190,6 +190,18 @@ async fn a_new_rate_or_order_keeps_the_usage() {
 }
 
 #[tokio::test]
+async fn adding_or_removing_an_outer_layer_keeps_the_usage() {
+    let node = Node::start();
+    let (plain, same_period) = (layer(&node.url, &[]), layer(&node.url, &[("*", hourly(100))]));
+    let same_key = layer(&node.url, &[("/login", json!({"rate":100,"per":"1d"}))]);
+    for (rate, outer) in (1..).zip([vec![], vec![&plain], vec![&same_period, &same_key], vec![]]) {
+        let routes = Router::new().route("/login", get(ok).route_layer(layer(&node.url, &[("/login", hourly(rate))])));
+        let routes = outer.into_iter().fold(routes, |routes, outer| routes.layer(outer.clone()));
+        Service::serve(routes).await.check(&[("GET /login", 1)]).await;
+    }
+}
+
+#[tokio::test]
 async fn an_address_has_one_bucket_for_its_ipv6_network_and_cannot_be_forged() {
     let node = Node::start();
     let behind_proxy = || ClientAddress::behind(["127.0.0.1"]).expect("an address");

@@ -1,5 +1,6 @@
 //! Admits or denies an HTTP request: identifies the caller, builds the acquire request and applies the decision.
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -126,8 +127,10 @@ impl Gate {
             }
         };
 
-        let mut acquire = self.acquire_request(destination, group, labels);
-        outer.nest(&mut acquire);
+        let mut acquire = self.acquire_request(destination, group, labels, outer);
+        if outer.have_charged(&acquire) {
+            acquire.cost = 0;
+        }
         let is_decided = acquire.is_peek() || outer.include(self, &acquire);
         let pass = if is_decided { Pass::default() } else { self.enforce(self.decide(&acquire, until).await)? };
         Ok(Admission { request: Some(Arc::new(acquire)), pass })
@@ -152,8 +155,12 @@ impl Gate {
         destination: Destination<'_>,
         group: Option<&Group>,
         mut labels: Labels,
+        outer: &OuterLayers,
     ) -> AcquireRequest<'static> {
-        let mut limits = group.map(|group| group.documents(&labels)).unwrap_or_default().into_iter();
+        let limits = group.map(|group| group.documents(&labels, &outer.limits(&self.prefix))).unwrap_or_default();
+        let costs: BTreeMap<_, u64> = limits.iter().filter_map(|limit| Some((limit.unit.clone()?, 1))).collect();
+        let mut limits = limits.into_iter();
+
         // `HEAD` runs the handler of `GET`, so configured limits must count it as one, unless it has its own limit.
         let is_get = destination.method == "HEAD" && group.is_none_or(|group| group.selector.method != Some("HEAD"));
         let method = if is_get { "GET" } else { destination.method };
@@ -163,6 +170,7 @@ impl Gate {
             labels: labels.into(),
             limit: limits.next().map(Box::new),
             limits: limits.collect(),
+            costs: costs.into(),
             ..AcquireRequest::new(destination.endpoint.to_owned())
         }
     }

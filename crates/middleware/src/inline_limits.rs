@@ -14,6 +14,10 @@ const MAX_LIMITS: usize = 16;
 /// The entry of `by` for the label `ip`. A subscriber can use any IPv6 address of its /64 network.
 const BY_NETWORK: &str = "ip/64";
 
+/// The start of the units that the limits count. With them, an inner layer can charge its limits without charging the
+/// configured ones again. A unit selects a bucket, so every layer uses them, whether or not it has an outer one.
+const UNIT_START: &str = "layer.";
+
 /// The units of the period in a limit's name, in nanoseconds.
 const PERIOD_UNITS: [(i64, &str); 5] = [
     (86_400_000_000_000, "d"),
@@ -68,12 +72,24 @@ impl InlineLimits {
         let matching = self.0.iter().filter_map(|group| Some((group.selector.specificity(request)?, group)));
         matching.max_by_key(|(specificity, _)| *specificity).map(|(_, group)| group)
     }
+
+    /// Returns whether one of the limits could select the buckets of a limit of another layer.
+    fn has_twin_of(&self, other: &Declared) -> bool {
+        let mut limits = self.0.iter().flat_map(|group| &group.limits);
+        limits.any(|own| own.marker == other.marker && own.document.name == other.document.name)
+    }
 }
 
 impl Group {
     /// The limits to send for a caller. Their buckets are keyed by the caller's labels, and not by the method.
-    pub(crate) fn documents(&self, caller: &Labels) -> Vec<LimitDocument> {
-        self.limits.iter().map(|declared| declared.keyed(caller)).collect()
+    ///
+    /// A limit's unit counts its twins among the `outer` layers' limits, so no other limit affects its buckets.
+    pub(crate) fn documents(&self, caller: &Labels, outer: &[&InlineLimits]) -> Vec<LimitDocument> {
+        let document = |declared: &Declared| {
+            let twins = outer.iter().filter(|limits| limits.has_twin_of(declared)).count();
+            LimitDocument { unit: Some(format!("{UNIT_START}{twins}")), ..declared.keyed(caller) }
+        };
+        self.limits.iter().map(document).collect()
     }
 }
 
@@ -161,7 +177,8 @@ mod tests {
             ("POST", "users/import", 5),
         ] {
             let group = limits.get(Destination { method, endpoint, path: "/" }).expect("a match");
-            let rates: Vec<_> = group.documents(&Labels::new()).iter().map(|limit| limit.requests_per_minute).collect();
+            let rates: Vec<_> =
+                group.documents(&Labels::new(), &[]).iter().map(|limit| limit.requests_per_minute).collect();
             assert_eq!(rates, [Some(expected)], "{method} {endpoint}");
         }
     }

@@ -1,11 +1,11 @@
 //! Records the layers that a request has passed, so that stacked layers do not repeat each other's work.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tollgate_api::AcquireRequest;
 
 use crate::gate::{Admission, Gate};
+use crate::inline_limits::InlineLimits;
 
 /// A request extension with the layers that admitted the request, outermost first.
 #[derive(Clone, Default)]
@@ -35,22 +35,14 @@ impl OuterLayers {
         self.0.iter().any(|outer| outer.gate.reports_errors && outer.for_endpoint(request).is_some())
     }
 
-    /// Adapts the request of an inner layer. Its inline limits count a unit of their own. This separates their buckets
-    /// from those of outer layers, and lets the request charge them without charging the configured limits again.
-    pub(crate) fn nest(&self, request: &mut AcquireRequest<'_>) {
-        if self.0.is_empty() {
-            return;
-        }
-        if self.0.iter().any(|outer| outer.is_charged && outer.covers(request)) {
-            request.cost = 0;
-        }
-        if request.limit.is_some() {
-            let unit = format!("layer.{}", self.0.len());
-            for limit in request.limit.as_deref_mut().into_iter().chain(&mut request.limits) {
-                limit.unit = Some(unit.clone());
-            }
-            request.costs = BTreeMap::from([(unit, 1)]).into();
-        }
+    /// Returns whether an outer layer has charged every configured limit that the request matches.
+    pub(crate) fn have_charged(&self, request: &AcquireRequest<'_>) -> bool {
+        self.0.iter().any(|outer| outer.is_charged && outer.covers(request))
+    }
+
+    /// The limits that the layers with a prefix declare, whether or not they apply to this request.
+    pub(crate) fn limits(&self, prefix: &str) -> Vec<&InlineLimits> {
+        self.0.iter().filter(|outer| outer.gate.prefix == prefix).map(|outer| &outer.gate.inline_limits).collect()
     }
 }
 
