@@ -44,6 +44,9 @@ impl Problem {
     /// Media type of a body that holds a problem.
     pub const MEDIA_TYPE: &'static str = "application/problem+json";
 
+    /// The `type` of the 503 for an endpoint whose queue is full. The cluster is available, so a caller can wait.
+    pub const QUEUE_FULL: &'static str = "urn:tollgate:problem:queue-full";
+
     /// Creates a problem of type `about:blank`.
     pub fn new(status: u16, title: impl Into<Cow<'static, str>>, detail: impl Into<String>) -> Self {
         Self {

@@ -16,11 +16,11 @@ from tollgate._json import dumps
 from tollgate.llm import AdvancedRateLimitSystem
 from tollgate.models import AcquireBatchAnswer
 
-FULL_QUEUE = "the queue of this endpoint is full: 1000 requests are waiting"
+FULL_QUEUE = {"type": "urn:tollgate:problem:queue-full", "detail": "any wording"}
 
 
 @contextmanager
-def system_with(monkeypatch: pytest.MonkeyPatch, detail: str, failures: int) -> Iterator[AdvancedRateLimitSystem]:
+def system_with(monkeypatch: pytest.MonkeyPatch, problem: object, failures: int) -> Iterator[AdvancedRateLimitSystem]:
     """Its node responds with 503 to all calls, except that it grants each batch after the first `failures`."""
     batches = []
 
@@ -32,7 +32,7 @@ def system_with(monkeypatch: pytest.MonkeyPatch, detail: str, failures: int) -> 
                 start_response("200 OK", [])
                 return [dumps(AcquireBatchAnswer([0], 1, 1, 0, batch_id="b", concurrency=1))]
         start_response("503 Service Unavailable", [])
-        return [dumps({"detail": detail})]
+        return [dumps(problem)]
 
     with serving_wsgi(node) as url:
         monkeypatch.setenv("TOLLGATE_URL", url)
@@ -59,7 +59,7 @@ def test_a_503_is_raised_and_calls_no_model(is_async: bool, monkeypatch: pytest.
         async with system._async_client:
             await system.make_rate_limited_call(model, "ask", ("Hi",))
 
-    with system_with(monkeypatch, "no quorum", 1000) as system, pytest.raises(NotServed, match="no quorum"):
+    with system_with(monkeypatch, {"detail": "no quorum"}, 1000) as system, pytest.raises(NotServed, match="no quorum"):
         asyncio.run(call(system))
     assert not model.called
 

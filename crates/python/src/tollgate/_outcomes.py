@@ -13,7 +13,7 @@ from tollgate._call import Call
 from tollgate._failover import BadGateway
 from tollgate._json import loads
 from tollgate._partial_lists import is_undecided
-from tollgate._rejections import ProxyRefused
+from tollgate._rejections import QUEUE_FULL, ProxyRefused, QueueFull
 from tollgate._retry_after import retry_after_seconds
 from tollgate._steps import Outcome, Reply
 from tollgate.errors import (
@@ -114,7 +114,7 @@ def _refusal(node: str, reply: Reply) -> TollgateError:
         detail, name = str(problem["detail"]), problem.get("field")
     except (ValueError, KeyError, TypeError) as error:
         return _unexpected(node, reply, error)
-    kind = NotServed if reply.status >= 500 else Refused
+    kind = QueueFull if problem.get("type") == QUEUE_FULL else NotServed if reply.status >= 500 else Refused
     return kind(reply.status, detail, name, retry_after_seconds(reply.headers.get("retry-after")) or 0.0)
 
 

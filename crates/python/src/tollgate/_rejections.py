@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Optional
 
-from tollgate.errors import Refused
+from tollgate.errors import NotServed, Refused
 
 _INVALID_TOKEN = (
     "The application's API token was rejected by the rate limiter, or is missing. "  # noqa: S105 - not a token
@@ -16,6 +16,12 @@ _FORBIDDEN_TOKEN = (
 )
 #: A 429 without a decision reports too many invalid tokens.
 _ADVICE = {401: _INVALID_TOKEN, 403: _FORBIDDEN_TOKEN, 429: _INVALID_TOKEN}
+#: The `type` of the problem for an endpoint whose queue is full.
+QUEUE_FULL = "urn:tollgate:problem:queue-full"
+
+
+class QueueFull(NotServed):
+    """An endpoint's queue is full. The cluster is available, so a caller can wait as it does for a limit."""
 
 
 class ProxyRefused(Refused):

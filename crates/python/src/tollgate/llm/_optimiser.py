@@ -20,8 +20,9 @@ from typing import Any, Callable, Optional, Union, cast
 from tollgate import calls
 from tollgate._call import Call
 from tollgate._gate import endpoint_of
+from tollgate._rejections import QueueFull
 from tollgate._retries import Backoff, CircuitBreaker, RetryBudget
-from tollgate.errors import NotServed, RateLimitExceeded, Refused, TollgateError, Unavailable
+from tollgate.errors import RateLimitExceeded, Refused, TollgateError, Unavailable
 from tollgate.llm._answers import AnswerCache, SharedCalls
 from tollgate.llm._failure import Failure, classify
 from tollgate.llm._key import Key, key_of
@@ -42,8 +43,6 @@ MODE_INTERVAL = 5.0
 PATIENCE = 300.0
 #: Maximum queueing time of one request to the cluster, in seconds.
 QUEUE_TIME = 30.0
-#: Identifies the 503 of an endpoint whose queue is full. Calls wait for it as they do for a limit.
-FULL_QUEUE = "the queue of this endpoint is full"
 #: Maximum number of functions that are reported as having no key. Further ones are not.
 MAX_UNKEYED = 1000
 #: Backoff settings in normal mode.
@@ -298,9 +297,7 @@ class Optimiser:
             )
             try:
                 batch = yield Ask(replace(question, needs_outage=True))
-            except NotServed as error:
-                if FULL_QUEUE not in str(error):
-                    raise
+            except QueueFull:
                 batch = AcquireBatchAnswer([], 1, 0, 0, reason="queued", retry_after_ms=1000)
             # A grant without a batch ID comes from the client's fallback.
             if batch.granted and not batch.batch_id:

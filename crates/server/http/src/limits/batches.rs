@@ -40,7 +40,7 @@ struct BatchResponse {
         (status = 400, description = "The request is invalid"),
         (status = 409, description = "Too many distinct inline limits are in use"),
         (status = 413, description = "The request body is too large"),
-        (status = 503, description = "The endpoint's queue is full, or no node is available to decide for the endpoint"),
+        (status = 503, description = "The endpoint's queue is full (type `urn:tollgate:problem:queue-full`), or no node is available to decide for the endpoint"),
     )
 ))]
 pub(crate) async fn acquire(
@@ -77,7 +77,7 @@ fn refused(error: &BatchError) -> FullResponse {
     let problem = problem(StatusCode::SERVICE_UNAVAILABLE, error.to_string());
     let BatchError::QueueFull { retry_after: wait, .. } = error else { return problem.into() };
     let wait_ms = millis(*wait);
-    let response = FullResponse::from(problem.with_retry_after(wait_ms));
+    let response = FullResponse::from(problem.with_kind(Problem::QUEUE_FULL).with_retry_after(wait_ms));
     response.with_header(RETRY_AFTER, &retry_after(wait_ms))
 }
 
@@ -201,5 +201,24 @@ pub(crate) async fn outcomes(
         Ok(()) => Ok(axum::Json(OutcomesAnswer { recorded })),
         Err(NotReported::Invalid(error)) => Err(Problem::from(error).into()),
         Err(NotReported::Refused(error)) => Err(problem(StatusCode::SERVICE_UNAVAILABLE, error.to_string()).into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use axum::response::IntoResponse;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn only_a_full_queue_has_its_own_problem_type() {
+        let full = BatchError::QueueFull { queued: 9, retry_after: Duration::from_secs(1) };
+        for (error, kind) in [(full, "urn:tollgate:problem:queue-full"), (BatchError::Unavailable, "about:blank")] {
+            let body = axum::body::to_bytes(refused(&error).into_response().into_body(), usize::MAX).await;
+            let problem: Problem = serde_json::from_slice(&body.expect("a body")).expect("a problem");
+            assert_eq!((problem.status, &*problem.kind), (503, kind));
+        }
     }
 }
