@@ -146,6 +146,7 @@ def steps_per_decision(size: int) -> int:
     networks = [f"10.{each // 256}.{each % 256}.0/24" for each in range(size)]
     own += [replace(QUOTA, name=f"n{each}", match={"ip": networks[each]}, replaces=["all"]) for each in range(size)]
     own += [replace(QUOTA, name=f"r{each}", match={"endpoint": f"/{each}/{{id}}"}) for each in range(size)]
+    own += [replace(QUOTA, name=f"s{each}", match={"user": f"*@{each}.example"}) for each in range(size)]
     local.learn([permits, replace(QUOTA, name="all", match={"ip": networks}, except_={"peer": networks}), *own])
     for user in range(size):
         request = {"endpoint": "a", "labels": {"user": str(user), "ip": networks[user][:-3], "peer": "192.0.2.1"}}

@@ -10,8 +10,8 @@ from tollgate._matching import Conditions, Request, exception_fields, patterns_o
 from tollgate._patterns import Mask, Selector, address_of, lowercase, normalised, unrooted
 from tollgate.models import LimitDocument
 
-#: The part of a value that is compared: its network, its number of leading characters, or None for all of it.
-_Part = Union[Mask, int, None]
+#: The part of a value that is compared: its network, the lengths of its head and tail, or None for all of it.
+_Part = Union[Mask, tuple[int, int], None]
 #: A way to compare a value with a condition.
 _Takes = Callable[[Selector, str], bool]
 
@@ -72,8 +72,7 @@ class LimitIndex:
         for label, by_part in self._places.items():
             for text in _spellings(request, label):
                 for part, by_value in by_part.items():
-                    value = part.apply(address_of(text)) if isinstance(part, Mask) else text[:part]
-                    places.update(by_value.get(value, ()))
+                    places.update(by_value.get(_part_of(text, part), ()))
 
         candidates = (self._entries[place] for place in sorted(places))
         entries = [entry for entry in candidates if entry.matches(request)]
@@ -118,5 +117,12 @@ def _anchors(selector: Selector) -> Iterator[_Anchor]:
 
 
 def _anchor(label: Optional[str], pattern: str) -> _Anchor:
-    head, wildcard, _ = pattern.partition("*")
-    return _Anchor(label, len(head) if wildcard else None, head)
+    head, *rest = pattern.split("*")
+    part = (len(head), len(rest[-1])) if rest else None
+    return _Anchor(label, part, _part_of(pattern, part))
+
+
+def _part_of(text: str, part: _Part) -> Union[str, int, None]:
+    if isinstance(part, Mask):
+        return part.apply(address_of(text))
+    return text if part is None else text[: part[0]] + text[len(text) - part[1] :]
