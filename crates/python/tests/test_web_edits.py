@@ -14,10 +14,15 @@ from test_web_layers import get
 import tollgate.flask
 from tollgate.fastapi import RateLimit
 from tollgate.limiter import Limiter
-from tollgate.web import Limit
+from tollgate.web import ClientAddress, Limit
 
 BUCKET = {"algorithm": "token_bucket", "rate": 99, "per": "1h"}
 PERMITS = {"algorithm": "concurrency", "burst_limit": 9}
+BY_ADDRESS = {"figures": "99/hour", "identify": ClientAddress()}
+DEDUCTED = {"figures": "3/hour", "deduct_when": lambda _: True}
+WEIGHED = {"figures": "3/hour", "cost": lambda: 1}
+PER_METHOD = {"figures": "3/hour", "per_method": True}
+GROUPED = {"algorithm": "sliding_window", "rate": 3, "per": "1h", "by": ["method"]}
 
 
 def by_team(figures: Any) -> dict[str, Any]:
@@ -48,6 +53,15 @@ EDITS: dict[str, tuple[Sequence[Any], Sequence[Any]]] = {
     "one-period-new-rates": (["9/hour", by_team("50/hour")], [by_team("3/hour"), "99/hour"]),
     "one-period-two-lambdas": ([by_team("3/hour"), by_plan("9/hour")], [by_plan("99/hour"), by_team("3/hour")]),
     "one-period-added": (["3/hour"], [by_team("99/hour"), {"figures": lambda: "99/hour"}, "3/hour"]),
+    "plain-twin-added": ([by_team("3/hour")], ["99/hour", by_team("3/hour")]),
+    "plain-twin-removed": (["99/hour", by_team("3/hour")], [by_team("3/hour")]),
+    "twin-by-address-added": ([by_team("3/hour")], [BY_ADDRESS, by_team("3/hour")]),
+    "twin-of-a-deduction-added": ([DEDUCTED], ["99/hour", DEDUCTED]),
+    "twin-of-a-cost-added": ([WEIGHED], ["99/hour", WEIGHED]),
+    "twin-of-a-method-added": ([PER_METHOD], ["99/hour", PER_METHOD]),
+    "twin-of-a-grouping-added": ([[GROUPED]], ["99/hour", ["50/hour", GROUPED]]),
+    "stricter-twin-added": (["50/hour"], ["50/hour", "3/hour"]),
+    "new-identify-function": ([by_team("3/hour")], [{"figures": "3/hour", "identify": lambda: "red"}]),
     "scope": (
         [{"figures": [{**BUCKET, "rate": 3}, 600], "scope": "s"}],
         [{"figures": [600, {**BUCKET, "rate": 3}], "scope": "s"}],

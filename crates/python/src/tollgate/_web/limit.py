@@ -112,14 +112,20 @@ class Limit:
         self.separates_addresses = bool(self._documents) and all(
             not each.by or any(name.partition("/")[0] == "ip" for name in each.by) for each in self._documents
         )
+        subjects = {
+            ".address" if is_address(identify) else ".caller": identify is not None,
+            ".method": per_method,
+            ".cost": callable(cost),
+            ".deducted": deduct_when is not None,
+        }
+        #: The part of its names that says whom and what it counts. Usage would not be valid for another subject.
+        self._subject = "".join(part for part, applies in subjects.items() if applies)
         self._kinds = frozenset(map(kind_of, self._documents))
-        #: Orders the limits that have rates of the same period and algorithm, plainest first. `quotas` break ties.
+        #: Orders the limits that have one subject and rates of one kind, plainest first. `quotas` break ties.
         self.traits = (
             self.may_be_shadow,
             description_of(identify),
-            sorted({(*sorted(each.by or ()),) for each in self._documents}),
             sorted(self._methods or ()),
-            bool(per_method),
             [description_of(each) for each in (exempt_when, deduct_when, cost, figures) if callable(each)],
         )
         self.quotas = sorted(map(quota_of, self._documents))
@@ -174,6 +180,9 @@ class Limit:
         if self.scope is not None:
             name = f"shared.{self.scope if re.fullmatch(r'[A-Za-z0-9_-]{1,40}', self.scope) else digest(self.scope)}"
             rivals = ()
+        else:
+            name += self._subject
+            rivals = tuple(rival for rival in rivals if rival._subject == self._subject)
 
         kinds = [kind_of(document) for document in documents]
         ranked = sorted(range(len(documents)), key=lambda index: _rank(documents[index]))
@@ -243,8 +252,8 @@ def _parsed(figures: _rates.Figures) -> list[LimitDocument]:
         raise
 
 
-def _rank(document: LimitDocument) -> tuple[bool, list[str], str, int]:
-    return bool(document.shadow), sorted(document.by or ()), document.unit or "", quota_of(document)
+def _rank(document: LimitDocument) -> tuple[bool, str, int]:
+    return bool(document.shadow), document.unit or "", quota_of(document)
 
 
 def _valid_cost(cost: object) -> int:

@@ -1,7 +1,7 @@
-"""Names the rates of a route by period and algorithm. No I/O.
+"""Names the rates of a route by what they count, and by period and algorithm. No I/O.
 
 A node selects a bucket by the name, the label and the unit of an inline limit. All three derive from one name, which
-therefore depends neither on the rate nor on the order in which limits are written.
+therefore depends neither on the rate, nor on the order in which limits are written, nor on limits of another kind.
 """
 
 from __future__ import annotations
@@ -20,10 +20,11 @@ _ALGORITHMS = {"sliding_window": "", "token_bucket": ".bucket", "leaky_bucket": 
 
 def kind_of(rate: LimitDocument) -> str:
     """The end of a rate's name, such as `.1h` for a sliding window or `.bucket.1m` for a token bucket."""
-    own_name = f".{digest(rate.name, 8)}" if rate.name else ""
+    suffix = f".{digest(rate.name, 8)}" if rate.name else ""
+    suffix += f".by-{digest(repr(sorted(rate.by)), 4)}" if rate.by else ""
     if rate.algorithm == "concurrency":
-        return f".permits{own_name}"
-    return f"{_ALGORITHMS[rate.algorithm or 'token_bucket']}.{_period(rate)}{own_name}"
+        return f".permits{suffix}"
+    return f"{_ALGORITHMS[rate.algorithm or 'token_bucket']}.{_period(rate)}{suffix}"
 
 
 def _period(rate: LimitDocument) -> str:
