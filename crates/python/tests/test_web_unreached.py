@@ -19,7 +19,7 @@ from fastapi.routing import APIRoute
 from flask.views import MethodView
 from processes import PATIENCE, outage
 from pydantic import AfterValidator
-from sites import OURS, Page, connected, django_site, header, isolated, statuses
+from sites import OURS, Page, connected, django_site, header, isolated, statuses, user
 from test_web_layers import get
 from test_web_rest_framework import drf, ok  # noqa: F401 - a fixture
 
@@ -27,8 +27,9 @@ import tollgate.django
 import tollgate.flask
 from tollgate import Client
 from tollgate._gate import Gate
+from tollgate._web.addresses import visitor_address
 from tollgate.fastapi import RateLimit, reset
-from tollgate.web import Limit
+from tollgate.web import ClientAddress, Limit
 
 #: Records a login attempt, and returns True if it fails.
 Fails = Callable[[Any], bool]
@@ -229,10 +230,11 @@ def unauthenticated(request: Any) -> Any:
 @pytest.mark.parametrize(
     ("default", "failures"),
     [
-        (unauthenticated, [401] * 3),
-        (Limit("1/hour", cost=unauthenticated), [401] * 3),
-        (Limit("1/hour", exempt_when=unauthenticated), [401] * 3),
-        (Limit("2/hour", identify=unauthenticated), [401] * 3),
+        (unauthenticated, [401] * 5 + [429]),
+        (Limit("1/hour", cost=unauthenticated), [401, 429, 429]),
+        (Limit("1/hour", exempt_when=unauthenticated), [401, 429, 429]),
+        (Limit("2/hour", identify=unauthenticated), [401, 401, 429]),
+        (Limit("2/hour", identify=lambda: None), [401] * 3),
         (Limit("1/hour", cost=2), [401, 429, 429]),
         (Limit("1/hour", deduct_when=lambda response: response.status_code != 401), [401] * 3),
         ({"algorithm": "fixed_window", "rate": 2, "per": "1d"}, [401, 401, 429]),
@@ -241,7 +243,31 @@ def unauthenticated(request: Any) -> Any:
 def test_no_option_of_the_default_affects_valid_requests(name: str, default: Any, failures: list[int]) -> None:
     options = isolated(default_limits=default)
     with SITES[name](lambda request: not header(request, "x-password"), options) as http:
-        assert statuses(http, *["GET /x password=1"] * 3, *["GET /x"] * 3) == [200] * 3 + failures
+        assert statuses(http, *["GET /x password=1"] * 3, *["GET /x"] * len(failures)) == [200] * 3 + failures
+
+
+@pytest.mark.parametrize("name", ["fastapi-dependency", "flask-hook", "django-decorator"])
+@pytest.mark.parametrize("rate", ["1/hour", {"rate": 1, "per": "1h", "by": ["user"]}])
+def test_an_unidentified_failure_locks_out_only_its_address(name: str, rate: Any) -> None:
+    options = isolated(default_limits=Limit(rate, identify=unauthenticated))
+    with SITES[name](lambda request: not header(request, "x-password"), options) as http:
+        chains = ["203.0.113.1", "192.0.2.9,203.0.113.1", "203.0.113.2", "2001:db8::1", "2001:db8::2"]
+        assert statuses(http, *(f"GET /x forwarded-for={chain}" for chain in chains)) == [401, 429, 401, 401, 429]
+        assert statuses(http, "GET /x password=1 forwarded-for=203.0.113.3") == [200]
+
+
+@pytest.mark.parametrize(
+    ("identify", "peer", "expected"),
+    [
+        (user, "10.0.0.1", "192.0.2.9"),
+        (user, "", "192.0.2.9"),
+        (user, "203.0.113.1", "203.0.113.1"),
+        (ClientAddress(["203.0.113.0/24"]), "203.0.113.1", "192.0.2.9"),
+        (ClientAddress(), "10.0.0.1", "10.0.0.1"),
+    ],
+)
+def test_only_a_proxy_can_name_an_unidentified_visitor(identify: Any, peer: str, expected: str) -> None:
+    assert visitor_address(identify, {"REMOTE_ADDR": peer, "HTTP_X_FORWARDED_FOR": "192.0.2.9"}) == {"ip": expected}
 
 
 def test_only_the_most_specific_default_counts() -> None:

@@ -61,6 +61,10 @@ class Placed(NamedTuple):
         """The inline limits for a request."""
         return await self.limit.rates(request, self.name, self.rivals, is_shadow=self.gate.is_shadow)
 
+    def borrowed_rates(self) -> list[Rate]:
+        """The fixed rates of a limit that replaces this one, under this one's names."""
+        return self.limit.borrowed_rates(self.replaced_by, self.name, self.rivals, is_shadow=self.gate.is_shadow)
+
 
 class Gate:
     """Validates the options, and selects the limits that they put on a route."""

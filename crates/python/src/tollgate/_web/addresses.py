@@ -55,11 +55,25 @@ def client_address(request: Any, trusted_proxies: Union[int, Sequence[str]] = ()
 
 #: The default of `identify`.
 PEER_ADDRESS = ClientAddress()
+#: For an application that has not named its proxies. A peer in a private network is most likely one, and its address
+#: would put all visitors into one bucket.
+_PUBLIC_ADDRESS = ClientAddress(
+    ["10.0.0.0/8", "100.64.0.0/10", "127.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "::1", "fc00::/7"]
+)
 
 
 def is_address(identify: object) -> bool:
     """True for an `identify` function that reads only the address. A subclass may read more."""
     return type(identify) is ClientAddress
+
+
+def visitor_address(identify: object, request: Any) -> dict[str, str]:
+    """Identifies an unknown visitor. `identify` is that of the middleware, which may name the proxies."""
+    if type(identify) is ClientAddress and identify is not PEER_ADDRESS:
+        return identify(request)
+    # A peer without an address is a proxy on a Unix socket.
+    peer, forwarded = _peer_and_forwarded(request)
+    return _PUBLIC_ADDRESS({"REMOTE_ADDR": peer if _parse(peer) else "127.0.0.1", "HTTP_X_FORWARDED_FOR": forwarded})
 
 
 def _peer_and_forwarded(request: Any) -> tuple[str, str]:

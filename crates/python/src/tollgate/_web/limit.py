@@ -141,6 +141,10 @@ class Limit:
         """True if the limit applies to an HTTP method."""
         return self._methods is None or method in self._methods
 
+    async def exempts(self, request: Callable[[], object]) -> bool:
+        """True if `exempt_when` skips the request."""
+        return self.exempt_when is not None and bool(await resolved(self.exempt_when(request())))
+
     async def cost(self, request: Callable[[], object]) -> Optional[int]:
         """The cost of a request, or None if the limit sets none."""
         return _valid_cost(await resolved(self._cost(request()))) if callable(self._cost) else self._cost
@@ -153,6 +157,12 @@ class Limit:
         if (place := (name, rivals, is_shadow)) not in self._rates:
             self._rates[place] = self._named(self._documents, name, rivals, is_shadow=is_shadow)
         return self._rates[place]
+
+    def borrowed_rates(self, lenders: Sequence[Limit], name: str, rivals: Rivals, *, is_shadow: bool) -> list[Rate]:
+        """Like `rates`, but with those of the first of `lenders` whose rates are fixed."""
+        documents = next((lender._documents for lender in lenders if lender._documents), [])
+        plain = [replace(document, name=None, by=None, unit=None) for document in documents]
+        return self._named(plain, name, rivals, is_shadow=is_shadow)
 
     def fingerprint(self) -> str:
         """Describes the limit in the same way in every process."""

@@ -7,7 +7,7 @@ import time
 from collections.abc import Awaitable, Sequence
 from concurrent.futures import Future
 from contextvars import ContextVar
-from typing import Callable, NamedTuple, NoReturn, Optional
+from typing import Callable, NamedTuple, NoReturn, Optional, TypeVar
 
 from tollgate import calls
 from tollgate._call import Call
@@ -15,9 +15,10 @@ from tollgate._gate import Gate, Placed
 from tollgate._local_response import undecided
 from tollgate._memory.registry import registry
 from tollgate._rejections import token_advice
+from tollgate._web.addresses import visitor_address
 from tollgate._web.callbacks import Callback, digest, is_http_error, labels_of, resolved
 from tollgate._web.charge import Charge, Claim, charges_of
-from tollgate._web.limit import Limit
+from tollgate._web.limit import Limit, Rate
 from tollgate._web.names import numbered
 from tollgate._web.outcomes import outcomes
 from tollgate._web.plan import Checkpoint, Plan, checkpoints_of, leading, namesake_of
@@ -27,6 +28,8 @@ from tollgate._web.route import UNMATCHED, Route
 from tollgate._web.unreached import inline_charges, unreached
 from tollgate.errors import Refused, TollgateError, Unavailable
 from tollgate.models import AcquireAnswer
+
+T = TypeVar("T")
 
 TOO_COSTLY = "The cost of the request exceeds the capacity of a limit."
 REJECTED = "The rate limiter rejected the application's call. The application's log has the reason."
@@ -63,6 +66,15 @@ class Arrival(NamedTuple):
     place: Optional[Callable[[Checkpoint], Placed]] = None
     #: Waits for another call's decision. None if this call may be blocking the event loop that makes it.
     wait: Optional[Callable[[Future[None]], Awaitable[None]]] = _block
+
+    def is_counted_by(self, placed: Placed) -> bool:
+        """True if a limit is enabled and applies to the request's method."""
+        gate = placed.gate
+        return gate.enabled and placed.limit.counts(self.method) and not (self.is_preflight and gate.exempts_preflights)
+
+    def claim(self, placed: Placed, labels: dict[str, str], rates: Sequence[Rate], cost: Optional[int]) -> Claim:
+        """The claim of a limit whose functions have run."""
+        return Claim(placed, self.route.endpoint, self.route.effective_method(self.method), labels, rates, cost)
 
 
 class _Reservation(NamedTuple):
@@ -141,26 +153,19 @@ class Passage:
             self._met.add(placed.limit)
         await self._reinstate()
 
-    async def _claim(
-        self, arrival: Arrival, placed: Placed, callers: Callers, *, is_early: bool = False
-    ) -> Optional[Claim]:
+    async def _claim(self, arrival: Arrival, placed: Placed, callers: Callers) -> Optional[Claim]:
         """Runs the functions of a limit. Returns None if it does not count the request."""
-        request, route, gate, limit = arrival.request, arrival.route, placed.gate, placed.limit
-        if not gate.enabled or not limit.counts(arrival.method) or (arrival.is_preflight and gate.exempts_preflights):
-            return None
-        if limit.exempt_when and await resolved(limit.exempt_when(request())):
+        request, gate, limit = arrival.request, placed.gate, placed.limit
+        if not arrival.is_counted_by(placed) or await limit.exempts(request):
             return None
 
-        # A replaced limit is evaluated again if it comes into force.
-        lapsed = set() if is_early else self._lapsed
-        if (labels := await self._identify(arrival, placed, callers, is_early=is_early)) is None:
-            lapsed.add(limit)
+        if (labels := await self._identify(arrival, placed, callers)) is None:
+            self._lapsed.add(limit)
             return None
         rates = await placed.rates(request)
         if rates and not gate.is_shadow and all(rate.document.shadow for rate in rates):
-            lapsed.add(limit)
-        method = route.effective_method(arrival.method)
-        return Claim(placed, route.endpoint, method, labels, rates, await limit.cost(request))
+            self._lapsed.add(limit)
+        return arrival.claim(placed, labels, rates, await limit.cost(request))
 
     async def _reinstate(self) -> None:
         """Collects the next limit whose replacements lapsed."""
@@ -184,13 +189,7 @@ class Passage:
         limits = self._unreached()
         if limits and self._early is None:
             callers: Callers = {}
-            claims = []
-            for arrival, placed in limits:
-                try:
-                    if claim := await self._claim(arrival, placed, callers, is_early=True):
-                        claims.append(unreached(claim))
-                except Exception as error:  # noqa: BLE001 - it may depend on code that has not run yet
-                    placed.gate.log_once("a replaced limit failed, so it does not count requests that end early", error)
+            claims = [claim for arrival, placed in limits if (claim := await _early_claim(arrival, placed, callers))]
             enforced = {each.placed.limit for each in claims if any(not rate.document.shadow for rate in each.rates)}
             self._early = [each for each in claims if each.rates and enforced.isdisjoint(each.placed.replaced_by)]
         return [claim for claim in self._early or () if any(claim.placed is placed for _, placed in limits)]
@@ -222,21 +221,16 @@ class Passage:
             if answer is not None:
                 self._record(charge, answer)
 
-    async def _identify(
-        self, arrival: Arrival, placed: Placed, callers: Callers, *, is_early: bool
-    ) -> Optional[dict[str, str]]:
+    async def _identify(self, arrival: Arrival, placed: Placed, callers: Callers) -> Optional[dict[str, str]]:
         """The labels of the caller, or None to skip the limit.
 
         A failure denies the request. Any other bucket would let one caller lock out others, or evade its own limit.
         """
         gate = placed.gate
-        identify = placed.limit.identify or gate.identify
         try:
-            if id(identify) not in callers:
-                caller = await resolved(identify(arrival.request()))
-                callers[id(identify)] = None if caller is None else labels_of(caller)
+            return await _caller(arrival, placed, callers)
         except Exception as error:
-            if is_early or is_http_error(error) or arrival.is_handled(error):
+            if is_http_error(error) or arrival.is_handled(error):
                 raise
             if placed is gate.configured and any(step and step.shares_identify(gate) for step in arrival.plan):
                 self._postponed[gate] = placed
@@ -248,7 +242,6 @@ class Passage:
                 self._deny(error)
             gate.log_once("`identify` failed, so the request is denied", error)
             self._deny(failure(UNIDENTIFIED))
-        return callers[id(identify)]
 
     async def enter(self, arrival: Arrival, limits: Sequence[Placed]) -> None:
         """Passes the innermost middleware."""
@@ -487,6 +480,37 @@ class Passage:
         reservations, self.reservations = self.reservations, []
         for reservation in reservations:
             await _settle(reservation)
+
+
+async def _caller(arrival: Arrival, placed: Placed, callers: Callers) -> Optional[dict[str, str]]:
+    """Calls a limit's `identify`, unless `callers` has its result."""
+    identify = placed.limit.identify or placed.gate.identify
+    if id(identify) not in callers:
+        caller = await resolved(identify(arrival.request()))
+        callers[id(identify)] = None if caller is None else labels_of(caller)
+    return callers[id(identify)]
+
+
+async def _early_claim(arrival: Arrival, placed: Placed, callers: Callers) -> Optional[Claim]:
+    """Runs the functions of a replaced limit before authentication.
+
+    One that needs the user raises an exception. Each has a substitute, so that a failed login is still counted.
+    """
+    request, gate, limit = arrival.request, placed.gate, placed.limit
+
+    async def attempt(result: Awaitable[T], substitute: Callable[[], T]) -> T:
+        try:
+            return await result
+        except Exception:  # noqa: BLE001 - it runs again, and reports the error, if the limit comes into force
+            return substitute()
+
+    if not arrival.is_counted_by(placed) or await attempt(limit.exempts(request), lambda: False):
+        return None
+    labels = await attempt(_caller(arrival, placed, callers), lambda: visitor_address(gate.identify, request()))
+    if labels is None:
+        return None
+    rates = await attempt(placed.rates(request), placed.borrowed_rates)
+    return unreached(arrival.claim(placed, labels, rates, await attempt(limit.cost(request), lambda: None)))
 
 
 async def _settle(reservation: _Reservation) -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Iterable, Sequence
 from typing import Callable, Optional, TypeVar
 
@@ -37,9 +36,10 @@ async def reset_route(
                 if all(limit.identify for limit in placed.replaced_by):
                     claims.append(await _with_rates(claim))
                 if placed.replaced_by:
-                    # A replaced rate that depends on the request must not prevent the reset of the others.
-                    with contextlib.suppress(ValueError):
+                    try:
                         early.append(unreached(await _with_rates(claim)))
+                    except ValueError:
+                        early.append(unreached(claim._replace(rates=placed.borrowed_rates())))
     await _reset(early)
     return await _reset(claims)
 

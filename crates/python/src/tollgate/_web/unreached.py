@@ -10,18 +10,23 @@ from collections.abc import Sequence
 from tollgate._local_bucket import Refill
 from tollgate._matching import period
 from tollgate._web.charge import Charge, Claim, charges_of
-from tollgate._web.limit import OWN_UNIT
+from tollgate._web.limit import OWN_UNIT, Rate
 from tollgate.models import LimitDocument
 
 
 def unreached(claim: Claim) -> Claim:
     """Converts the claim of a replaced limit. Bans and concurrency limits have no rate that could count requests."""
     rates = [
-        rate._replace(document=_token_bucket(rate.document))
+        # Before authentication, a label of `by` can be missing. All callers would then share a bucket.
+        Rate(_token_bucket(rate.document), rate.key_label, rate.by if _has_labels(claim, rate.by) else ())
         for rate in claim.rates
         if rate.document.algorithm != "concurrency" and Refill.of(rate.document).capacity
     ]
     return claim._replace(rates=rates, is_unreached=True)
+
+
+def _has_labels(claim: Claim, by: Sequence[str]) -> bool:
+    return {entry.partition("/")[0] for entry in by} <= {"endpoint", "method", *claim.labels}
 
 
 def _token_bucket(limit: LimitDocument) -> LimitDocument:
