@@ -88,8 +88,8 @@ impl RateLimitLayer {
         self.with(|gate| gate.exclude(paths.into_iter().map(Into::into)))
     }
 
-    /// Adds an inline limit of `rate` requests per minute for each caller and endpoint. It applies in addition to the
-    /// cluster's limits. A rate of 0 denies all matching requests.
+    /// Adds an inline limit of `rate` requests in any minute for each caller and endpoint. It applies in addition to
+    /// the cluster's limits. A rate of 0 denies all matching requests.
     ///
     /// `requests` is a method and a route (`GET /users/{id}` or `GET users/_id`), a route, a pattern (`/admin/*`), a
     /// method, or `*`. The most specific match applies. The limit is sent with each request, so the token needs only
@@ -108,7 +108,7 @@ impl RateLimitLayer {
     ///
     /// Up to 16 limits for the same `requests` apply together. A limit replaces an earlier one that has the same name
     /// or differs only in rate and burst. Callers keep their usage when you change a rate, a burst or the order of the
-    /// limits. A limit without a name is named by its algorithm and period, as in `token_bucket.1m`.
+    /// limits. A limit without a name is named by its algorithm and period, as in `sliding_window.1m`.
     ///
     /// # Errors
     /// Returns the first field that is missing, out of range, or in conflict with another.

@@ -19,7 +19,7 @@ from tollgate.models import LimitAnswer, LimitDocument
 
 T = TypeVar("T")
 NODES = [f"http://127.0.0.1:{port}" for port in (1, 2, 3)]
-QUOTA = LimitDocument(name="quota", rate=10, per="1000s")
+QUOTA = LimitDocument(name="quota", algorithm="token_bucket", rate=10, per="1000s")
 ACQUIRE = calls.acquire("search")
 DOWN = ConnectionFailed("connection refused")
 SETTLED = Reply(200, {}, b'{"actual":0,"charged":0,"reservation":"","reserved":0,"returned":0}')

@@ -90,7 +90,8 @@ def test_idle_usage_is_evicted_and_an_active_denial_is_not(monkeypatch: pytest.M
     ("change", "expected"),
     [
         ({"rate": 12}, 2),
-        ({"per": 1000, "algorithm": "token_bucket", "shadow": False}, 0),
+        ({"per": 1000, "algorithm": None, "burst_limit": 10, "shadow": False}, 0),
+        ({"algorithm": None}, 10),
         ({"per": "1d"}, 10),
         ({"name": "other"}, 10),
         ({"algorithm": "fixed_window"}, 10),
@@ -111,7 +112,7 @@ def test_a_middleware_has_its_fallback_with_a_client_that_has_none() -> None:
 def test_retry_after_is_the_longest_wait_in_the_header() -> None:
     local = LocalLimits()
     rates = {"1m": 2, "1h": 2, "1d": 3}
-    local.learn([LimitDocument(name=per, rate=rate, per=per) for per, rate in rates.items()])
+    local.learn([LimitDocument(name=per, rate=rate, per=per, burst_limit=rate) for per, rate in rates.items()])
     denial = denial_of([local.acquire({"endpoint": "search"}, 0) for _ in range(3)][-1], 0)
     assert denial.headers["ratelimit"] == '"1m";r=0;t=30, "1h";r=0;t=1800, "1d";r=1;t=1800'
     assert denial.headers["retry-after"] == "1800"

@@ -16,6 +16,7 @@ from tollgate.models import LimitDocument
 
 BASES: list[dict[str, Any]] = [
     {"rate": 100, "per": "1s"},
+    {"rate": 100, "per": "1m"},
     {"requests_per_minute": 100, "algorithm": "sliding_window"},
     {"rate": 100, "per": "1mo", "algorithm": "fixed_window", "calendar": "utc"},
     {"burst_limit": 100, "algorithm": "concurrency"},

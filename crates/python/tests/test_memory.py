@@ -66,7 +66,7 @@ def test_calendar_windows_end_at_midnight(tollgate_clock: Clock, per: str, zone:
 
 
 def test_a_new_rate_applies_from_the_change(tollgate_clock: Clock) -> None:
-    CLIENT.put_limit("quota", rate=10, per="100s")
+    CLIENT.put_limit("quota", algorithm="token_bucket", rate=10, per="100s")
     assert admitted() == 10
     tollgate_clock.advance(20)
     CLIENT.put_limit("quota", rate=10, per="10s")

@@ -24,7 +24,8 @@ from tollgate.models import AcquireRequest, LimitDocument
 SEEDS = range(int(os.environ.get("MEMORY_SEEDS", "4")))
 #: Limits with their period in hours. No unit refills during a test, and the current fixed window ends in 2069.
 SHAPES: list[tuple[dict[str, Any], int]] = [
-    ({}, 24_000),
+    ({}, 873_600),
+    ({"algorithm": "token_bucket"}, 24_000),
     ({"burst_limit": 7}, 24_000),
     ({"algorithm": "leaky_bucket"}, 24_000),
     ({"algorithm": "sliding_window"}, 873_600),

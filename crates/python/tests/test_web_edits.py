@@ -8,6 +8,7 @@ from typing import Any
 import flask
 import pytest
 from fastapi import Depends, FastAPI
+from processes import outage
 from sites import OURS, Page, header, isolated, statuses, with_flask
 from test_web_layers import get
 
@@ -143,3 +144,21 @@ def test_long_names_fit(endpoint: str) -> None:
     limits = [{"figures": [rate, rate], "scope": "s" * 40}, {"figures": [{**rate, "name": "n" * 64}]}]
     with with_flask([Page(["/x"], limits)], prefix=endpoint) as http:
         assert statuses(http, "GET /x", "GET /x") == [200, 429]
+
+
+@pytest.mark.parametrize("where", ["node", "memory", "outage"])
+@pytest.mark.parametrize(
+    ("limit", "algorithm"),
+    [
+        ({"requests_per_minute": 2}, "sliding_window"),
+        ({"rate": "2/hour"}, "sliding_window"),
+        ({"rate": 2, "per": "59s"}, "token_bucket"),
+        ({"rate": 2, "per": "1h", "burst_limit": 2}, "token_bucket"),
+    ],
+)
+def test_naming_the_default_algorithm_keeps_the_usage(where: str, limit: Any, algorithm: str, endpoint: str) -> None:
+    options = outage() if where == "outage" else {"url": "memory://" if where == "memory" else None}
+    other = "token_bucket" if algorithm == "sliding_window" else "leaky_bucket"
+    limits = iter([limit, {**limit, "algorithm": algorithm}, limit, {**limit, "algorithm": other}])
+    with with_flask([Page(["/x"], [lambda: next(limits)])], prefix=endpoint, **options) as http:
+        assert statuses(http, *["GET /x"] * 4) == [200, 200, 429, 200]

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Mapping
 from functools import cache
 from typing import Optional, get_args
 
-from tollgate._matching import Conditions, exception_fields, patterns_of
+from tollgate._matching import Conditions, algorithm_of, exception_fields, patterns_of
 from tollgate._patterns import Selector, address_of, endpoint_of_route, flatten_parameters, network_of
 from tollgate._shorthands import PERIOD, expanded
 from tollgate.models import Algorithm, Consistency, LimitDocument, LimitSource, OnUnavailable, SlicesDocument
@@ -301,7 +301,7 @@ def _check_by(labels: object) -> None:
 
 def _capacity(document: LimitDocument) -> int:
     """Checks the parameters of the algorithm, and returns its burst, quota or number of permits."""
-    algorithm = document.algorithm
+    algorithm = algorithm_of(document)
     _require(document.calendar is None or algorithm == "fixed_window", "calendar", "needs `algorithm: fixed_window`")
     if algorithm == "concurrency":
         return _permits(document)
@@ -386,7 +386,7 @@ def _permits(document: LimitDocument) -> int:
 
 def _check_shared(document: LimitDocument) -> None:
     field = "shared_strict"
-    is_window = document.algorithm == "sliding_window" and _span_ms(_rate(document)[2]) == UNIT_MS["m"]
+    is_window = algorithm_of(document) == "sliding_window" and _span_ms(_rate(document)[2]) == UNIT_MS["m"]
     _require(is_window, field, "needs `algorithm: sliding_window` and `requests_per_minute` to match legacy limiters")
     match = document.match or {}
     endpoints = _patterns(match.get("endpoint", []))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from typing import NamedTuple
 
-from tollgate._matching import period, permit_ttl
+from tollgate._matching import algorithm_of, period, permit_ttl
 from tollgate._window import SLICES, Use, Uses, freed_at, spend, unexpired
 from tollgate.models import LimitAnswer, LimitDocument
 
@@ -32,8 +32,8 @@ class Refill(NamedTuple):
             return cls(0, 1, period(limit))
         if limit.algorithm == "concurrency":
             return cls(rate, rate, permit_ttl(limit))
-        if limit.algorithm in ("fixed_window", "sliding_window"):
-            return cls(rate, rate, period(limit), is_sliding=limit.algorithm == "sliding_window")
+        if (algorithm := algorithm_of(limit)) in ("fixed_window", "sliding_window"):
+            return cls(rate, rate, period(limit), is_sliding=algorithm == "sliding_window")
         return cls(limit.burst_limit or rate, 1, period(limit) / rate)
 
     @classmethod

@@ -8,7 +8,7 @@ from typing import Any, Optional, Union
 from tollgate._json import dumps, with_attribute_names
 from tollgate._patterns import lowercase, normalised
 from tollgate._shorthands import expanded
-from tollgate.models import LimitDocument
+from tollgate.models import Algorithm, LimitDocument
 
 #: The fields of a request for a decision.
 Request = Mapping[str, Any]
@@ -23,6 +23,8 @@ INLINE = "request/"
 GUARD = "guard/"
 #: Prefix of the units that mark the call of an inner middleware layer.
 LAYER = "layer."
+#: Shortest period in seconds whose default algorithm is a sliding window.
+SHORTEST_DEFAULT_WINDOW = 60
 #: Default of `max_debt`, as a multiple of the capacity.
 MAX_DEBT_BURSTS = 10
 #: Default lifetime of a reservation in seconds.
@@ -83,7 +85,7 @@ def identity(limit: LimitDocument) -> bytes:
     canonical = {
         **vars(limit),
         **dict.fromkeys(("rate", "requests_per_minute", "burst_limit", "adaptive", "source", "except_", "replaces")),
-        "algorithm": limit.algorithm or "token_bucket",
+        "algorithm": algorithm_of(limit),
         "by": by,
         "consistency": limit.consistency or "exact",
         "match": bool(limit.match),
@@ -104,6 +106,14 @@ def identity(limit: LimitDocument) -> bytes:
 def request_key(request: Request) -> int:
     """Key shared by requests with the same prefix, endpoint and labels."""
     return hash((prefix_of(request), request["endpoint"], *sorted((request.get("labels") or {}).items())))
+
+
+def algorithm_of(limit: LimitDocument) -> Algorithm:
+    """The algorithm of a limit, or the one that a node gives a limit without any."""
+    if limit.algorithm is not None:
+        return limit.algorithm
+    is_quota = limit.burst_limit is None and period(limit) >= SHORTEST_DEFAULT_WINDOW
+    return "sliding_window" if is_quota else "token_bucket"
 
 
 def period(limit: LimitDocument) -> float:

@@ -28,7 +28,7 @@ _FIELDS = [field.name for field in dataclasses.fields(LimitDocument)]
 def parse_limits(figures: Figures) -> list[LimitDocument]:
     """Returns one or more valid inline limits, in the order and with the names given.
 
-    A number is a token bucket of that many requests per minute. Each rate in a string is a sliding window.
+    A number of requests per minute is a sliding window, and so is each rate in a string.
 
     Raises:
         InvalidLimit: A limit is invalid, or there is none.

@@ -15,6 +15,7 @@ from tollgate._matching import (
     MAX_DEBT_BURSTS,
     RESERVATION_TTL,
     Conditions,
+    algorithm_of,
     exception_fields,
     patterns_of,
     period,
@@ -60,7 +61,7 @@ class Rule:
         return cls(
             name=name,
             document=limit,
-            algorithm=limit.algorithm or "token_bucket",
+            algorithm=algorithm_of(limit),
             unit=limit.unit or "requests",
             capacity=capacity,
             full_capacity=capacity,

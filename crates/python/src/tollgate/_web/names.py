@@ -10,6 +10,7 @@ import inspect
 from typing import Any
 
 from tollgate._limit_validation import UNIT_MS, length_ms
+from tollgate._matching import algorithm_of
 from tollgate._web.callbacks import digest
 from tollgate.models import LimitDocument
 
@@ -24,7 +25,7 @@ def kind_of(rate: LimitDocument) -> str:
     suffix += f".by-{digest(repr(sorted(rate.by)), 4)}" if rate.by else ""
     if rate.algorithm == "concurrency":
         return f".permits{suffix}"
-    return f"{_ALGORITHMS[rate.algorithm or 'token_bucket']}.{_period(rate)}{suffix}"
+    return f"{_ALGORITHMS[algorithm_of(rate)]}.{_period(rate)}{suffix}"
 
 
 def _period(rate: LimitDocument) -> str:
