@@ -403,8 +403,9 @@ def function(schemas: Schemas, operation: Operation, document: dict[str, Any]) -
     described = document["paths"][operation.path][operation.method.lower()]
     in_path: list[Parameter] = []
     in_query: list[Parameter] = []
+    places = ("path", "query") if operation.query else ("path",)
     for each in described.get("parameters", ()):
-        if each["name"] not in operation.without and (operation.query or each["in"] == "path"):
+        if each["name"] not in operation.without and each["in"] in places:
             made = parameter(schemas, each["name"], each["schema"], each["required"], each.get("description", ""))
             (in_path if each["in"] == "path" else in_query).append(made)
     in_body, body = content(schemas, described, {each.name for each in in_path})

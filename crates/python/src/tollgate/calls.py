@@ -574,10 +574,11 @@ def put_limit(
 
     Args:
         name: Name of the limit
-        replace: Whether to remove `prefix`, `match` and `by` if the body omits all three
+        replace: Whether to keep nothing of an existing limit's definition
         adaptive: If `true`, the limit is lowered under load and in the `reduced` and `emergency` modes
             (see `GET /v1/mode`). It never exceeds its configured value. Default: `false`.
-        algorithm: The rate limiting algorithm. Default: `token_bucket`.
+        algorithm: The rate limiting algorithm. If omitted, a limit with a period of a minute or more and
+            no `burst_limit` is a `sliding_window`, and any other is a `token_bucket`.
         burst_limit: Capacity of a token or leaky bucket in units, or the number of permits for
             `concurrency`. Not allowed for windows. If omitted, it equals the rate.
         by: Up to 17 labels whose values select the bucket. A single label needs no list. `ip/64` uses the
@@ -706,7 +707,8 @@ def check_limit(
         replace: As for `PUT /v1/limits/{name}`
         adaptive: If `true`, the limit is lowered under load and in the `reduced` and `emergency` modes
             (see `GET /v1/mode`). It never exceeds its configured value. Default: `false`.
-        algorithm: The rate limiting algorithm. Default: `token_bucket`.
+        algorithm: The rate limiting algorithm. If omitted, a limit with a period of a minute or more and
+            no `burst_limit` is a `sliding_window`, and any other is a `token_bucket`.
         burst_limit: Capacity of a token or leaky bucket in units, or the number of permits for
             `concurrency`. Not allowed for windows. If omitted, it equals the rate.
         by: Up to 17 labels whose values select the bucket. A single label needs no list. `ip/64` uses the

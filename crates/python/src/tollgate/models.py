@@ -1569,7 +1569,8 @@ class LimitDocument:
     #: If `true`, the limit is lowered under load and in the `reduced` and `emergency` modes (see `GET /v1/mode`). It
     #: never exceeds its configured value. Default: `false`.
     adaptive: Optional[bool] = None
-    #: The rate limiting algorithm. Default: `token_bucket`.
+    #: The rate limiting algorithm. If omitted, a limit with a period of a minute or more and no `burst_limit` is a
+    #: `sliding_window`, and any other is a `token_bucket`.
     algorithm: Optional[Algorithm] = None
     #: Capacity of a token or leaky bucket in units, or the number of permits for `concurrency`. Not allowed for
     #: windows. If omitted, it equals the rate.
