@@ -322,6 +322,22 @@ def test_the_same_limits_apply_in_memory_and_in_the_fallback(
         assert [limit.name for limit in fallback.acquire(request, 0).limits] == enforced, request
 
 
+@pytest.mark.parametrize(
+    "stored",
+    [
+        {"rate": "9/s"},
+        {"rate": "9/hour", "unit": "tokens", "shadow": True, "ttl": "2h"},
+        {"rate": "9/hour", "burst_limit": 3},
+        {"rate": "9/day", "algorithm": "fixed_window", "calendar": "utc"},
+    ],
+)
+def test_an_edit_keeps_the_same_fields(pair: Pair, endpoint: str, stored: dict[str, Any]) -> None:
+    edits: list[dict[str, Any]] = [{}, {"burst_limit": 5}, {"algorithm": "sliding_window"}]
+    for edit in edits:
+        pair.send(calls.put_limit(endpoint, prefix=endpoint, **stored))
+        pair.send(calls.put_limit(endpoint, rate="20/day", **edit))
+
+
 def test_shorthands_give_the_same_limits(pair: Pair, endpoint: str) -> None:
     rates = ["100/min", "5/Minute", "10/s", "10r/s", "100 per 15 minutes", "100/15m", "7 requests per month", "0/day"]
     written: list[dict[str, Any]] = [{"rate": rate} for rate in rates]

@@ -42,11 +42,11 @@ class Definitions:
             raise Refused(404, f'limit "{name}" not found')
         return self._limiter.rules[name]
 
-    def put(self, name: str, fields: Body, now: int, *, keeps_scope: bool = True) -> LimitDocument:
+    def put(self, name: str, fields: Body, now: int, *, is_edit: bool = True) -> LimitDocument:
         """Adds or replaces a limit."""
         old = self._limiter.rules.get(name)
-        if old and keeps_scope:
-            fields = _with_scope_of(old.document, fields)
+        if old and is_edit:
+            fields = _completed(fields, old)
         rule = parse_rule({**fields, "name": name})
         require(not rule.document.shared_strict, "shared_strict", "needs a Tollgate server with Redis, not memory://")
         self._check_replaces(rule)
@@ -112,10 +112,22 @@ class Definitions:
         return Match(rule, bucket_key(rule.document, {**scope, "endpoint": labels.get("endpoint")}), 0), scope
 
 
-def _with_scope_of(old: LimitDocument, fields: Body) -> Body:
-    """Without `prefix`, `match` and `by`, a limit keeps these, and with them an omitted `except` or `replaces`."""
-    kept = {"prefix": old.prefix, "match": old.match, "by": old.by}
-    if any(fields.get(name) not in (None, {}, []) for name in kept):
+def _completed(fields: Body, old: Rule) -> Body:
+    """An edit without `prefix`, `match` and `by` keeps what it omits, unless it is an edited copy of a response."""
+    stored = {name.rstrip("_"): value for name, value in vars(old.document).items()}
+    scope = {name: stored[name] for name in ("prefix", "match", "by")}
+    is_copy = not any(scope.values()) and {"algorithm", "ttl", "consistency", "on_unavailable", "shadow"} <= {*fields}
+    if is_copy or any(fields.get(name) not in (None, {}, []) for name in scope):
         return fields
-    others = {"except": old.except_, "replaces": old.replaces} if any(kept.values()) else {}
-    return {"scope": old.scope, **others, **fields, **kept}
+
+    gains_burst = old.algorithm == "sliding_window" and "burst_limit" in fields
+    algorithm = fields.get("algorithm", "token_bucket" if gains_burst else old.algorithm)
+    is_kept = dict.fromkeys(("rate", "per", "requests_per_minute"), False) | {
+        # A burst that equals the rate follows it.
+        "burst_limit": old.is_paced and algorithm in ("token_bucket", "leaky_bucket") and old.capacity != old.rate,
+        "calendar": algorithm == "fixed_window",
+        # For permits, `per` is another name of `ttl`.
+        "ttl": old.is_of_permits and "per" not in fields if algorithm == "concurrency" else not old.is_of_permits,
+    }
+    kept = {name: value for name, value in stored.items() if value is not None and is_kept.get(name, True)}
+    return {**kept, **fields, **scope, "algorithm": algorithm}

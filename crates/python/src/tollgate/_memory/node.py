@@ -121,7 +121,7 @@ class MemoryNode:
             "GET /v1/limits": lambda _: limits.listing(),
             "GET /v1/limits/*": lambda request: limits.find(request.name).canonical(),
             "PUT /v1/limits/*": lambda request: limits.put(
-                request.name, request.body, self._now, keeps_scope=not request.call.query.get("replace")
+                request.name, request.body, self._now, is_edit=not request.call.query.get("replace")
             ),
             "DELETE /v1/limits/*": lambda request: limits.delete(request.name),
             "GET /v1/buckets/*": lambda request: limits.bucket(request.name, request.call.query, self._now),
