@@ -80,7 +80,12 @@ async fn check_retries(model: &'static str) {
         results[2].to_string().contains("poisoned") && results[4].to_string().contains("bad prompt"),
         "{results:?}"
     );
-    assert!(setup.account.lock().batches.iter().all(|batch| batch.workspace.as_deref() == Some("w1")));
+
+    // The key's headers reach the provider, except the one that would select an account.
+    for batch in &setup.account.lock().batches {
+        assert_eq!(batch.headers["anthropic-user-profile-id"], "u1");
+        assert!(!batch.headers.contains_key("anthropic-workspace-id"));
+    }
 }
 
 #[tokio::test]

@@ -48,7 +48,7 @@ pub(crate) struct Account {
 
 pub(crate) struct Batch {
     pub(crate) requests: Vec<(String, Value)>,
-    pub(crate) workspace: Option<String>,
+    pub(crate) headers: HeaderMap,
     pub(crate) is_cancelled: bool,
     is_openai: bool,
     metadata: Value,
@@ -240,7 +240,7 @@ impl Account {
         let poisoned = requests.iter().position(|(_, request)| prompt(request).starts_with("poison"));
         self.batches.push(Batch {
             requests,
-            workspace: headers.get("anthropic-workspace-id").map(|id| id.to_str().expect("ASCII").to_owned()),
+            headers: headers.clone(),
             is_cancelled: false,
             is_openai,
             metadata: body["metadata"].clone(),

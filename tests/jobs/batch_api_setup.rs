@@ -62,6 +62,7 @@ impl Setup {
         batch["messages"] = words.iter().enumerate().map(|(index, word)| prompt(word, index)).collect();
         let request = client().post(format!("{}/v1/queues/mail/batches", self.url)).timeout(PATIENCE);
         let request = request.header("x-api-key", &self.key).header("anthropic-workspace-id", "w1");
+        let request = request.header("anthropic-user-profile-id", "u1");
         let batch: Value = request.json(&batch).send_checked().await.expect("a response").json().await.expect("JSON");
         batch["id"].as_str().unwrap_or_else(|| panic!("{batch}")).to_owned()
     }

@@ -99,3 +99,19 @@ async fn a_response_stays_private_without_a_quorum() {
     }
     assert_eq!(provider.requests().len(), sent);
 }
+
+#[tokio::test]
+async fn a_bound_token_does_not_choose_the_providers_account() {
+    let (_cluster, urls) = nodes(1).await;
+    let provider = Recording::add(&urls[0], "p").await;
+    let tokens = keys(&urls[0], &[json!({"team": "a"}), json!({})]).await;
+    let accounts = [("openai-organization", "o"), ("openai-project", "p"), ("anthropic-workspace-id", "w")];
+    for (token, may_choose) in tokens.iter().zip([false, true]) {
+        let headers = [&accounts[..], &[("api-key", token.as_str()), ("openai-beta", "b")]].concat();
+        let reply = send(&urls[0], "POST /openai/v1/chat/completions", &headers, chat("gpt-4o", "")).await;
+        assert_eq!(reply.status, 200, "{reply:?}");
+        let received = provider.last().headers;
+        assert_eq!(accounts.map(|(name, _)| received.contains_key(name)), [may_choose; 3], "{received:?}");
+        assert_eq!(received["openai-beta"], "b");
+    }
+}

@@ -10,6 +10,7 @@ use tollgate_llm::{Candidate, Failure, ProviderKind};
 use tollgate_upstreams::{CallReport, LaneName, PROVIDER_PREFIX, Tenant};
 
 use crate::breaker_permit::BreakerPermit;
+use crate::call::ACCOUNT_HEADERS;
 use crate::call_error::CallError;
 use crate::caller::Caller;
 use crate::client_response::ClientResponse;
@@ -127,10 +128,9 @@ impl Caller {
         // A pause applies to one key, URL and project. The provider may have capacity under another.
         let key_name = provider.api_key.as_ref().map_or("", |key| key.name.as_str());
         let mut account = [&lane.endpoint, "#", key_name, "#", &provider.base_url].concat();
-        let scopes =
-            plan.call.headers.iter().filter(|(name, _)| {
-                matches!(*name, "anthropic-workspace-id" | "openai-organization" | "openai-project")
-            });
+        let configured = || provider.headers.keys().chain(provider.sealed_headers.keys());
+        let is_replaced = |name: &str| configured().any(|own| own.eq_ignore_ascii_case(name));
+        let scopes = plan.call.headers.iter().filter(|(name, _)| ACCOUNT_HEADERS.contains(name) && !is_replaced(name));
         account.extend(scopes.flat_map(|(_, scope)| ["#", &scope[..scope.floor_char_boundary(MAX_LABEL_VALUE_BYTES)]]));
         if let Some(left) = self.sharing.paused(&account) {
             return Err(Failed {

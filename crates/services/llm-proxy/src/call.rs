@@ -27,6 +27,15 @@ pub const FORWARDED_HEADERS: [&str; 7] = [
     "openai-project",
 ];
 
+/// The forwarded headers that select which of the provider's accounts is billed.
+pub(crate) const ACCOUNT_HEADERS: [&str; 3] = ["anthropic-workspace-id", "openai-organization", "openai-project"];
+
+/// Returns whether a caller may send one of the [`FORWARDED_HEADERS`]. The provider's key can reach the accounts of other
+/// tenants, so a bound caller does not choose among them.
+pub fn may_forward(name: &str, is_bound: bool) -> bool {
+    !is_bound || !ACCOUNT_HEADERS.contains(&name)
+}
+
 /// A client's LLM call.
 #[derive(Debug)]
 pub struct Call<'a> {

@@ -76,7 +76,7 @@ mod tokenizer;
 mod trace;
 mod tracker;
 
-pub use call::{Attempts, Call, CallCost, CostLimit, FORWARDED_HEADERS, user_label};
+pub use call::{Attempts, Call, CallCost, CostLimit, FORWARDED_HEADERS, may_forward, user_label};
 pub use call_error::CallError;
 pub use client_response::{ClientResponse, ResponseBody};
 pub use ledger::SETTLEMENTS_FILE;

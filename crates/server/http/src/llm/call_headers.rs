@@ -3,7 +3,7 @@
 use tollgate_api::{FieldError, Labels, validate_labels};
 use tollgate_api_service::{NotDecided, Permissions, TOKEN_LABEL};
 use tollgate_llm::{CacheControl, Operation, WireForm};
-use tollgate_llm_proxy::{Attempts, Call, CallError, FORWARDED_HEADERS, LlmProxy, response_owner};
+use tollgate_llm_proxy::{Attempts, Call, CallError, FORWARDED_HEADERS, LlmProxy, may_forward, response_owner};
 
 use crate::respond::JSON;
 
@@ -60,6 +60,7 @@ pub(super) fn read_call<'a>(
         among: None,
         headers: FORWARDED_HEADERS
             .into_iter()
+            .filter(|name| may_forward(name, permissions.is_bound()))
             .filter_map(|name| Some((name, text(name)?.to_owned())))
             .chain(idempotency_key.map(|key| (IDEMPOTENCY_KEY, owned_key(&owner(), key))))
             .collect(),

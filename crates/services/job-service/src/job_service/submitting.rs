@@ -5,6 +5,7 @@ use std::sync::Arc;
 use tollgate_api::{BatchRequest, BatchWebhook, FieldError};
 use tollgate_jobs::query::{Found, Query};
 use tollgate_jobs::{BatchId, BatchOptions, NewBatch, Webhook, tenant_prefix};
+use tollgate_llm_proxy::may_forward;
 use tollgate_node::encode;
 use tollgate_notify::WebhookSecret;
 
@@ -76,7 +77,7 @@ impl JobService {
             endpoint,
             protocol,
             columns,
-            headers,
+            mut headers,
             keep_results_ms,
             is_dry_run,
         } = submitted;
@@ -96,6 +97,7 @@ impl JobService {
             return Err(FieldError::new("expires_in", "must end after `not_before`, or no message would run").into());
         }
 
+        headers.retain(|(name, _)| may_forward(name, self.permissions.is_bound()));
         let defaults = defaults(&request, headers)?.encode(&columns)?;
         let batch = NewBatch {
             id: self.node().jobs().new_batch_id(&name)?,
