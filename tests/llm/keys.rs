@@ -181,3 +181,22 @@ async fn the_queued_jobs_of_a_revoked_key_stay_within_its_budget_and_models() {
     assert_eq!(setup.provider.counted().await.answered, 2);
     until("the limits are deleted", HEALED, async || !setup.run("keys revoke search", 0).contains("kept")).await;
 }
+
+#[tokio::test]
+async fn the_lock_of_a_crashed_change_expires() {
+    let setup = Setup::start(1).await;
+    setup.secret("keys create --team search --budget $5/month");
+    let now_ms = setup.get("", "/v1/keys/search").await.body["created_ms"].as_i64().expect("a time");
+    let taken = |ago_ms: i64| json!({"taken_ms": (now_ms - ago_ms).to_string()});
+    for (claim, matches, code) in [
+        ("of the previous release", json!({}), 0),
+        ("expired", taken(31_000), 0),
+        ("from a wrong clock", taken(-3_600_000), 0),
+        ("held", taken(0), 2),
+    ] {
+        let lock = json!({"prefix": "tollgate-keys", "match": matches, "unit": "key_changes", "rate": "1/m"});
+        setup.cluster.put_limit(1, "key.search.lock", lock).await;
+        setup.run("keys update search --budget $0/month", code);
+        assert_eq!(setup.run("limits list", 0).contains("key.search.lock"), code != 0, "{claim}");
+    }
+}

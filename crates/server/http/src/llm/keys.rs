@@ -135,7 +135,7 @@ pub(crate) async fn update(
 ) -> Result<axum::Json<KeyAnswer>, ProblemResponse> {
     let present = current(&api_service)?;
     let (id, token, _) = find(&present, &name)?;
-    locked(&api_service, &name, Box::pin(changes::update(&api_service, &name, &change))).await?;
+    locked(&api_service, &name, |fence| changes::update(&api_service, fence, &name, &change)).await?;
     Ok(axum::Json(changed(&api_service, id, token)))
 }
 
@@ -161,7 +161,7 @@ pub(crate) async fn rotate(
 ) -> Result<axum::Json<KeyAnswer>, ProblemResponse> {
     find(&current(&api_service)?, &name)?;
     let (secret, id, token) =
-        locked(&api_service, &name, Box::pin(changes::rotate(&api_service, &name, &rotation))).await?;
+        locked(&api_service, &name, |fence| changes::rotate(&api_service, fence, &name, &rotation)).await?;
     Ok(axum::Json(KeyAnswer { token: Some(secret), ..changed(&api_service, &id, &token) }))
 }
 

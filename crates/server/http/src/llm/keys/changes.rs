@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
 
 use axum::http::StatusCode;
-use futures::future::BoxFuture;
 use tollgate_api::{DEFAULT_PREFIX, FieldError, KeyChange, KeyRequest, KeyRevocation, KeyRotation, Problem};
 use tollgate_api_service::{ApiService, TOKEN_LABEL};
 use tollgate_auth::{Scope, Token};
@@ -14,7 +13,7 @@ use tollgate_llm::ALLOWED_MODELS_LABEL;
 use tollgate_node::{ChangeError, Definitions};
 
 use super::definition::{Key, MAX_NAME_BYTES, MAX_TEAM_BYTES, models_label, validate_name};
-use super::lock::KeyLock;
+use super::lock::{Fence, KeyLock, LIFETIME};
 use crate::respond::{change_problem, problem};
 
 /// Default names to try. Each failure means that a concurrent request took the name.
@@ -32,7 +31,7 @@ pub(super) async fn create(api_service: &ApiService, request: &KeyRequest) -> Re
     validate_ttl(request.ttl_ms)?;
     if let Some(name) = &request.name {
         validate_name("name", name, MAX_NAME_BYTES)?;
-        let created = locked(api_service, name, Box::pin(create_named(api_service, name, request))).await?;
+        let created = locked(api_service, name, |fence| create_named(api_service, fence, name, request)).await?;
         let taken = || conflict(format!("a key or token named {name:?} exists; choose another name, or update it"));
         return created.ok_or_else(|| taken().with_field("name"));
     }
@@ -42,7 +41,7 @@ pub(super) async fn create(api_service: &ApiService, request: &KeyRequest) -> Re
         let name = next_free_name(&current(api_service)?, &request.team, &mut number);
         number += RandomState::new().hash_one(&name) % NAME_SPREAD;
         let Some(lock) = KeyLock::take(api_service.node(), &name).await? else { continue };
-        let created = Box::pin(create_named(api_service, &name, request)).await;
+        let created = Box::pin(create_named(api_service, lock.fence(), &name, request)).await;
         lock.release().await;
         if let Some(issued) = created? {
             return Ok(issued);
@@ -64,7 +63,12 @@ fn next_free_name(present: &Definitions, team: &str, number: &mut u64) -> String
 }
 
 /// Commits the limits and then the token. Returns `None` if the name is taken.
-async fn create_named(api_service: &ApiService, name: &str, request: &KeyRequest) -> Result<Option<Issued>, Problem> {
+async fn create_named(
+    api_service: &ApiService,
+    fence: Fence,
+    name: &str,
+    request: &KeyRequest,
+) -> Result<Option<Issued>, Problem> {
     let KeyRequest { team, budgets, team_budgets, user_budgets, tpm, rpm, models, jobs, ttl_ms, .. } = request.clone();
     let (key, present) = (Key { name, team: &team }, current(api_service)?);
     let models = models.as_deref().map(models_label).transpose()?;
@@ -84,8 +88,8 @@ async fn create_named(api_service: &ApiService, name: &str, request: &KeyRequest
         }
     }
 
-    if let Err(error) = put_limits(api_service, limits).await {
-        return Err(undo_creation(api_service, key, &error).await);
+    if let Err(error) = put_limits(api_service, &fence, limits).await {
+        return Err(undo_creation(api_service, &fence, key, &error).await);
     }
     let scopes = [Scope::Llm].into_iter().chain(jobs.then_some(Scope::Jobs)).collect();
     let issued = api_service.make_token(name.to_owned(), scopes, |token| {
@@ -93,24 +97,38 @@ async fn create_named(api_service: &ApiService, name: &str, request: &KeyRequest
         token.expires_ms = ttl_ms.map(|ttl_ms| token.created_ms.saturating_add_unsigned(ttl_ms));
     });
     match issued.await {
-        Ok(issued) => Ok(Some(issued)),
+        Ok(issued) => confirm(api_service, &fence, issued).await.map(Some),
         // The token may still commit, so its limits must stay.
         Err(error @ ChangeError::Unavailable(_)) => Err(change_problem(&error)),
-        Err(error) => Err(undo_creation(api_service, key, &error).await),
+        Err(error) => Err(undo_creation(api_service, &fence, key, &error).await),
     }
 }
 
 /// Deletes the limits of a key that got no token. Team budgets stay, because another key may rely on them.
-async fn undo_creation(api_service: &ApiService, key: Key<'_>, cause: &ChangeError) -> Problem {
+async fn undo_creation(api_service: &ApiService, fence: &Fence, key: Key<'_>, cause: &ChangeError) -> Problem {
     let names = key.own_limits(&api_service.node().limits()).iter().map(|limit| limit.name.clone()).collect();
-    if let Err(error) = delete_limits(api_service, names).await {
+    if let Err(error) = delete_limits(fence, names).await {
         tracing::warn!(key = key.name, %error, "failed to delete the limits of an incomplete key");
     }
     change_problem(cause)
 }
 
-/// Sets and removes limits. The caller holds the key's lock.
-pub(super) async fn update(api_service: &ApiService, name: &str, change: &KeyChange) -> Result<(), Problem> {
+/// Revokes a new token if the lock was taken over before its commit, because the key's limits may be gone.
+async fn confirm(api_service: &ApiService, fence: &Fence, issued: Issued) -> Result<Issued, Problem> {
+    if fence.is_held() {
+        return Ok(issued);
+    }
+    revoke_token(api_service, issued.1).await?;
+    Err(conflict("another request has changed the key meanwhile; retry".to_owned()))
+}
+
+/// Sets and removes limits.
+pub(super) async fn update(
+    api_service: &ApiService,
+    fence: Fence,
+    name: &str,
+    change: &KeyChange,
+) -> Result<(), Problem> {
     let present = current(api_service)?;
     let (_, _, key) = find(&present, name)?;
     let limits = key.limits_to_put(change, &present.limits, api_service.node())?;
@@ -123,12 +141,17 @@ pub(super) async fn update(api_service: &ApiService, name: &str, change: &KeyCha
         return Err(problem(StatusCode::BAD_REQUEST, "nothing to change: set or remove a budget, `tpm` or `rpm`"));
     }
 
-    put_limits(api_service, limits).await.map_err(|error| change_problem(&error))?;
-    delete_limits(api_service, removed).await.map_err(|error| change_problem(&error))
+    put_limits(api_service, &fence, limits).await.map_err(|error| change_problem(&error))?;
+    delete_limits(&fence, removed).await.map_err(|error| change_problem(&error))
 }
 
-/// Issues a new token, and then revokes the earlier ones. The caller holds the key's lock.
-pub(super) async fn rotate(api_service: &ApiService, name: &str, rotation: &KeyRotation) -> Result<Issued, Problem> {
+/// Issues a new token, and then revokes the earlier ones.
+pub(super) async fn rotate(
+    api_service: &ApiService,
+    fence: Fence,
+    name: &str,
+    rotation: &KeyRotation,
+) -> Result<Issued, Problem> {
     validate_ttl(rotation.ttl_ms)?;
     let models = rotation.models.as_deref().map(models_label).transpose()?;
     let present = current(api_service)?;
@@ -143,6 +166,7 @@ pub(super) async fn rotate(api_service: &ApiService, name: &str, rotation: &KeyR
         token.labels.extend(models.map(|models| (ALLOWED_MODELS_LABEL.to_owned(), models)));
     });
     let issued = issued.await.map_err(|error| change_problem(&error))?;
+    let issued = confirm(api_service, &fence, issued).await?;
     revoke_tokens(api_service, &present, name).await?;
     Ok(issued)
 }
@@ -160,7 +184,7 @@ pub(super) async fn revoke(api_service: &ApiService, jobs: &JobService, name: &s
 
     // A held lock must not keep a leaked secret valid.
     revoke_tokens(api_service, &present, key.name).await?;
-    let finish = async {
+    let finish = |fence: Fence| async move {
         // A concurrent rotation may have issued another token.
         let present = current(api_service)?;
         revoke_tokens(api_service, &present, key.name).await?;
@@ -168,10 +192,10 @@ pub(super) async fn revoke(api_service: &ApiService, jobs: &JobService, name: &s
         if has_jobs {
             return Ok(KeyRevocation { kept_limits: names.iter().map(LimitName::to_string).collect() });
         }
-        delete_limits(api_service, names).await.map_err(|error| change_problem(&error))?;
+        delete_limits(&fence, names).await.map_err(|error| change_problem(&error))?;
         Ok(KeyRevocation::default())
     };
-    locked(api_service, key.name, Box::pin(finish)).await
+    locked(api_service, key.name, finish).await
 }
 
 async fn has_running_batch(jobs: &JobService, key: &str) -> Result<bool, Problem> {
@@ -189,16 +213,16 @@ async fn has_running_batch(jobs: &JobService, key: &str) -> Result<bool, Problem
 }
 
 /// Runs `change` while holding the lock of the key `name`.
-pub(super) async fn locked<T>(
+pub(super) async fn locked<T, F: Future<Output = Result<T, Problem>>>(
     api_service: &ApiService,
     name: &str,
-    change: BoxFuture<'_, Result<T, Problem>>,
+    change: impl FnOnce(Fence) -> F,
 ) -> Result<T, Problem> {
     let lock = KeyLock::take(api_service.node(), name).await?.ok_or_else(|| {
-        let unlock = format!("tollgate limits delete {}", KeyLock::limit_name(name));
-        conflict(format!("another request is changing the key {name:?}; retry, or run `{unlock}` if its node failed"))
+        let seconds = LIFETIME.as_secs();
+        conflict(format!("another request is changing the key {name:?}, for at most {seconds} s; retry"))
     })?;
-    let result = change.await;
+    let result = Box::pin(change(lock.fence())).await;
     lock.release().await;
     result
 }
@@ -224,26 +248,29 @@ pub(super) fn find<'a>(present: &'a Definitions, name: &str) -> Result<(&'a str,
 async fn revoke_tokens(api_service: &ApiService, present: &Definitions, name: &str) -> Result<(), Problem> {
     let ids: Vec<_> = all(present).filter(|(_, _, key)| key.name == name).map(|(id, ..)| id.to_owned()).collect();
     for id in ids {
-        match api_service.node().token_admin().revoke(id).await {
-            Ok(()) | Err(ChangeError::UnknownToken) => {}
-            Err(error) => return Err(change_problem(&error)),
-        }
+        revoke_token(api_service, id).await?;
     }
     Ok(())
 }
 
-async fn put_limits(api_service: &ApiService, limits: Vec<Limit>) -> Result<(), ChangeError> {
-    api_service.node().limit_admin().put_all(&limits).await?;
-    limits.iter().for_each(|limit| api_service.telemetry().know_one(limit));
+async fn revoke_token(api_service: &ApiService, id: String) -> Result<(), Problem> {
+    match api_service.node().token_admin().revoke(id).await {
+        Ok(()) | Err(ChangeError::UnknownToken) => Ok(()),
+        Err(error) => Err(change_problem(&error)),
+    }
+}
+
+async fn put_limits(api_service: &ApiService, fence: &Fence, limits: Vec<Limit>) -> Result<(), ChangeError> {
+    for limit in limits {
+        fence.put(limit.clone()).await?;
+        api_service.telemetry().know_one(&limit);
+    }
     Ok(())
 }
 
-async fn delete_limits(api_service: &ApiService, names: Vec<LimitName>) -> Result<(), ChangeError> {
+async fn delete_limits(fence: &Fence, names: Vec<LimitName>) -> Result<(), ChangeError> {
     for name in names {
-        match api_service.node().limit_admin().delete(name).await {
-            Ok(()) | Err(ChangeError::UnknownLimit) => {}
-            Err(error) => return Err(error),
-        }
+        fence.delete(name).await?;
     }
     Ok(())
 }
