@@ -200,3 +200,22 @@ async fn the_lock_of_a_crashed_change_expires() {
         assert_eq!(setup.run("limits list", 0).contains("key.search.lock"), code != 0, "{claim}");
     }
 }
+
+#[tokio::test]
+async fn a_key_keeps_its_batches_when_its_models_change() {
+    let setup = Setup::start(1).await;
+    let key = setup.secret("keys create --team search --models gpt-x --jobs");
+    let other = setup.secret("keys create --team search --models gpt-x --jobs");
+    setup.run("queues create mail --model gpt-x", 0);
+    let batch = setup.submit(&key, "gpt-x").await;
+    assert_eq!(setup.get(&other, &batch).await.status, 404);
+
+    for (models, expected) in [("gpt-*,other", 200), ("other", 400)] {
+        let rotated = setup.secret(&format!("keys rotate search --models {models}"));
+        setup.expect(&rotated, (&batch, "/succeeded"), 3).await;
+        for action in ["retry_failed", "resume"] {
+            let request = setup.request(&rotated, Method::POST, &format!("{batch}/{action}")).json(&json!({}));
+            assert_eq!(answer(request).await.status, expected, "{action} with {models}");
+        }
+    }
+}

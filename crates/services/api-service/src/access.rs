@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use tollgate_api::{DEFAULT_PREFIX, Labels};
 use tollgate_auth::{AnonymousAccess, Credential, FIRST_TOKEN_ID, FailedAttempts, Rejection, Scope, Scopes, Token};
 use tollgate_limiter::{Grouping, Limit, Limits, Pattern, Selector, TenantId};
-use tollgate_llm::{PROVIDER_LABEL, TEAM_LABEL};
+use tollgate_llm::{ALLOWED_MODELS_LABEL, PROVIDER_LABEL, TEAM_LABEL, allows_model};
 use tollgate_node::{Author, ChangeError, Clock, Entropy, Label, Node};
 use tollgate_upstreams::Tenant;
 
@@ -170,10 +170,30 @@ impl Permissions {
         name.into_iter().chain(own).collect()
     }
 
-    /// Returns whether the caller may read and change a submission with this prefix and these labels.
+    /// Returns whether the caller's binding covers this prefix and these labels.
     pub fn sees(&self, prefix: &str, labels: &BTreeMap<String, String>) -> bool {
-        let Some(token) = &self.token else { return true };
-        token.covers(prefix) && token.labels.iter().all(|(name, value)| labels.get(name) == Some(value))
+        self.covers(prefix) && self.bound_labels().all(|(name, value)| labels.get(name) == Some(value))
+    }
+
+    /// Returns whether the caller may read and change a submission with this prefix and these labels. A key's name
+    /// identifies it, so it keeps its submissions when a rotation changes its models.
+    pub fn owns(&self, prefix: &str, labels: &BTreeMap<String, String>) -> bool {
+        let is_key = self.bound_labels().any(|(name, _)| name == TOKEN_LABEL);
+        let mut identity = self.bound_labels().filter(|(name, _)| !is_key || *name != ALLOWED_MODELS_LABEL);
+        self.covers(prefix) && identity.all(|(name, value)| labels.get(name) == Some(value))
+    }
+
+    /// Returns whether the caller may use every model that a submission with these labels may use.
+    pub fn has_models_of(&self, labels: &BTreeMap<String, String>) -> bool {
+        let Some(own) = self.token.as_ref().and_then(|token| token.labels.get(ALLOWED_MODELS_LABEL)) else {
+            return true;
+        };
+        let patterns = labels.get(ALLOWED_MODELS_LABEL).map_or("*", String::as_str);
+        patterns == own || patterns.split(',').all(|pattern| allows_model(own, pattern.trim()))
+    }
+
+    fn covers(&self, prefix: &str) -> bool {
+        self.token.as_ref().is_none_or(|token| token.covers(prefix))
     }
 
     /// Authorizes an operation that affects all prefixes and labels.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::TryStreamExt;
 use futures::stream::BoxStream;
 use tokio::time::{Instant, sleep};
-use tollgate_api::{BatchAnswer, BatchProgress, BatchRequest, ResumeRequest};
+use tollgate_api::{BatchAnswer, BatchProgress, BatchRequest, FieldError, ResumeRequest};
 use tollgate_jobs::query::{Found, FoundMessage, Query};
 use tollgate_jobs::{Batch, BatchId, Change, MessageId, MessagePhase, Progress, Refusal, Selection, tenant_prefix};
 
@@ -55,9 +55,19 @@ impl JobService {
             return Err(Refusal::UnknownBatch.into());
         };
         let is_visible =
-            |batch: &Batch| self.permissions.sees(tenant_prefix(&batch.submitted.tenant), &batch.submitted.labels);
+            |batch: &Batch| self.permissions.owns(tenant_prefix(&batch.submitted.tenant), &batch.submitted.labels);
         let found = found.into_iter().next().filter(|(batch, _)| is_visible(batch));
         found.ok_or_else(|| Refusal::UnknownBatch.into())
+    }
+
+    /// Returns a batch that the caller may run again. Its messages keep the models that its key had at the submission.
+    async fn find_runnable(&self, id: BatchId) -> Result<Batch, JobRequestError> {
+        let (batch, _) = self.find_retained(id).await?;
+        if !self.permissions.has_models_of(&batch.submitted.labels) {
+            let problem = "this key has lost models since it submitted the batch; submit the messages as a new batch";
+            return Err(FieldError::new("model", problem).into());
+        }
+        Ok(batch)
     }
 
     /// Returns a batch whose requests and results are still stored.
@@ -141,7 +151,7 @@ impl JobService {
             let Some((last, _)) = page.last() else { break };
             after = Some(last.submitted.id);
             let is_visible =
-                |batch: &Batch| self.permissions.sees(tenant_prefix(&batch.submitted.tenant), &batch.submitted.labels);
+                |batch: &Batch| self.permissions.owns(tenant_prefix(&batch.submitted.tenant), &batch.submitted.labels);
             batches.extend(page.into_iter().filter(|(batch, _)| is_wanted(batch) && is_visible(batch)));
         }
         Ok(batches)
@@ -166,7 +176,7 @@ impl JobService {
         let ResumeRequest { expires_in, max_cost_micros } = *request;
         BatchRequest { expires_in, max_cost_micros, ..BatchRequest::default() }.validate()?;
         let batch = batch_id(id)?;
-        self.find_retained(batch).await?;
+        self.find_runnable(batch).await?;
         let expires_in_ms = expires_in.map(|seconds| (seconds * 1_000).cast_signed());
         self.change(batch.group(), Change::Resume { batch, expires_in_ms, max_cost_micros }).await?;
         self.batch(id).await
@@ -178,7 +188,7 @@ impl JobService {
     /// Fails if the batch does not exist, was cancelled or has expired.
     pub async fn retry_failed(&self, id: &str) -> Result<BatchAnswer, JobRequestError> {
         let batch = batch_id(id)?;
-        let (found, _) = self.find_retained(batch).await?;
+        let found = self.find_runnable(batch).await?;
         self.redrive_all(found.submitted.queue, Selection::Batch(batch)).await?;
         self.batch(id).await
     }
@@ -256,7 +266,7 @@ impl JobService {
             return Err(Refusal::UnknownMessage.into());
         };
         let found =
-            found.into_iter().next().filter(|found| self.permissions.sees(tenant_prefix(&found.tenant), &found.labels));
+            found.into_iter().next().filter(|found| self.permissions.owns(tenant_prefix(&found.tenant), &found.labels));
         let found = found.ok_or(Refusal::UnknownMessage)?;
         if found.details.is_emptied { Err(Refusal::ResultsExpired.into()) } else { Ok(found) }
     }

@@ -115,7 +115,7 @@ impl JobService {
     }
 
     fn sees(&self, file: &File) -> bool {
-        file.is_complete && self.permissions.sees(tenant_prefix(&file.uploaded.tenant), &file.uploaded.labels)
+        file.is_complete && self.permissions.owns(tenant_prefix(&file.uploaded.tenant), &file.uploaded.labels)
     }
 
     /// Lists up to `most` files after `after`, newest first.
