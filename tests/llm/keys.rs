@@ -219,3 +219,17 @@ async fn a_key_keeps_its_batches_when_its_models_change() {
         }
     }
 }
+
+#[tokio::test]
+async fn extra_labels_do_not_push_out_the_user() {
+    let setup = Setup::start(1).await;
+    let key = setup.secret("keys create --team search --user-budget $0.01/day");
+    assert_eq!(setup.call(&key, "gpt-x", "ann").await, 200);
+
+    // The key has two labels of its own.
+    for (count, user, expected) in [(10, "ann", 429), (11, "ann", 400), (11, "", 200)] {
+        let labels: Vec<_> = (0..count).map(|number| format!("label{number}=x")).collect();
+        let request = setup.completion(&key, &chat("gpt-x", user)).header("x-tollgate-labels", labels.join(","));
+        assert_eq!(answer(request).await.status, expected, "{count} labels of {user:?}");
+    }
+}

@@ -13,8 +13,8 @@ use tollgate_llm::{
 
 use crate::CallError;
 
-/// Number of labels that the proxy adds for a call's provider, route and model.
-const DESTINATION_LABELS: usize = 3;
+/// Maximum number of a call's own labels. The proxy adds three, for its provider, route and model.
+const MAX_CALL_LABELS: usize = MAX_LABELS - 3;
 
 /// The headers of a call, or of a batch's submission, that reach the provider.
 pub const FORWARDED_HEADERS: [&str; 7] = [
@@ -120,15 +120,21 @@ impl Call<'_> {
     }
 
     /// The call's labels with the `user` of its body. A `user` from the token or a header takes precedence.
-    pub(crate) fn labels_with_user(&self, body: &CallBody) -> Cow<'_, Labels<'static>> {
+    ///
+    /// # Errors
+    /// Fails if the label does not fit, because the call would escape the user's limits without it.
+    pub(crate) fn labels_with_user(&self, body: &CallBody) -> Result<Cow<'_, Labels<'static>>, CallError> {
         let mut labels = Cow::Borrowed(&self.labels);
         if labels.get(USER_LABEL).is_none()
-            && labels.len() + DESTINATION_LABELS < MAX_LABELS
             && let Some(user) = body.user().filter(|user| !user.is_empty())
         {
             labels.to_mut().set(USER_LABEL, &user_label(user));
+            if labels.len() > MAX_CALL_LABELS {
+                let message = format!("a call can have {MAX_CALL_LABELS} labels, including its token's and its user");
+                return Err(CallError::Rejected { status: 400, field: Some("labels".to_owned()), message });
+            }
         }
-        labels
+        Ok(labels)
     }
 
     /// Returns whether the call is translated regardless of its route.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::value::RawValue;
+use tollgate_api::Labels;
 use tollgate_limiter::{Limit, Limits, Selector};
 use tollgate_llm::{CallBody, Catalog, MODEL_LABEL, PROVIDER_LABEL, ROUTE_LABEL, Resolved, ResponsePin};
 
@@ -47,21 +48,22 @@ pub(crate) fn resolve(
     if !call.may_use(model) && !call.may_use(&format!("{}/{model}", found.route)) {
         return Err(required("this key may use only certain models"));
     }
-    match limits.mentioning(MODEL_LABEL).iter().find(|limit| depends_on_model(limit, (call, body), &found)) {
+    let labels = call.labels_with_user(body)?;
+    match limits.mentioning(MODEL_LABEL).iter().find(|limit| depends_on_model(limit, (call, &labels), &found)) {
         Some(limit) => Err(required(&format!("the limit `{}` depends on the model", limit.name))),
         None => Ok(found),
     }
 }
 
 /// Returns whether the model decides if a limit applies to a call, or which of its buckets does.
-fn depends_on_model(limit: &Limit, (call, body): (&Call<'_>, &CallBody), found: &Resolved) -> bool {
+fn depends_on_model(limit: &Limit, (call, labels): (&Call<'_>, &Labels<'_>), found: &Resolved) -> bool {
     let selects_model = |selector: &Selector| selector.label == MODEL_LABEL && !selector.takes(UNSPECIFIED);
     let may_match = |selector: &Selector| match selector.label.as_str() {
         MODEL_LABEL => true,
         "endpoint" => selector.takes(call.operation.endpoint()),
         ROUTE_LABEL => selector.takes(&found.route),
         PROVIDER_LABEL => found.candidates.iter().any(|candidate| selector.takes(&candidate.id)),
-        label => selector.takes(call.labels_with_user(body).get(label).unwrap_or_default()),
+        label => selector.takes(labels.get(label).unwrap_or_default()),
     };
     !limit.shadow
         && (limit.counts_by(MODEL_LABEL) || limit.selectors.iter().any(selects_model))

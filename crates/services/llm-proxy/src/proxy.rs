@@ -174,11 +174,12 @@ impl LlmProxy {
             Instant::now() + call.patience.map_or(patience, |patience_of_call| patience_of_call.min(patience));
         let history = &self.caller.histories.of(call, &model);
         let may_hedge = self.may_hedge(call, &body, &settings);
+        let labels = call.labels_with_user(&body)?;
         let plan = Plan {
             id: self.caller.entropy.bits() as u64,
             call,
             body: &body,
-            labels: &call.labels_with_user(&body),
+            labels: &labels,
             pin: pin.as_ref(),
             route: &route,
             translates: settings.translate,

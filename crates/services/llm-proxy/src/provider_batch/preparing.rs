@@ -123,11 +123,12 @@ impl LlmProxy {
 
         let is_uncapped = call.operation.produces_text() && body.max_output(call.operation).is_none();
         let batch_messages = if is_uncapped { Some(messages.await) } else { None };
+        let labels = call.labels_with_user(&body)?;
         let plan = Plan {
             id: 0,
             call,
             body: &body,
-            labels: &call.labels_with_user(&body),
+            labels: &labels,
             pin: pin.as_ref(),
             route: &route,
             translates: settings.translate,

@@ -47,7 +47,7 @@ impl RoundEstimate {
         let Resolved { route, settings, model, candidates } = with_batch_api(resolved)?;
         let prepared = prepare(call, &body, &candidates[0], settings.translate)?;
         if self.messages.is_empty() {
-            let labels = call.labels_with_user(&body);
+            let labels = call.labels_with_user(&body)?;
             let mut request = acquire_request(call, &labels, &route, &model);
             request.labels.insert((PROVIDER_LABEL.into(), candidates[0].id.as_str().into()));
             self.budgets = budgets_of(node, to_decide(None, &request, &[], None), &prepared);
