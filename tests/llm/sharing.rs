@@ -1,15 +1,19 @@
 //! Tests that identical LLM calls share one provider response across nodes.
 
+use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
 use futures::future::join_all;
 use reqwest::Method;
 use serde_json::{Value, json};
+use tollgate_test_support::binary::run;
 use tollgate_test_support::cluster::HEALED;
 use tollgate_test_support::http::{SendChecked, call, client};
 use tollgate_test_support::llm::{ask, nodes, set};
 use tollgate_test_support::provider::Provider;
 use tollgate_test_support::wait::until;
+
+use crate::scripted::{CHAT, Scripted, completion, prompt, reply, status};
 
 #[tokio::test]
 async fn a_thousand_identical_calls_at_three_nodes_are_one_call_to_the_provider() {
@@ -234,4 +238,27 @@ async fn a_call_with_a_key_is_made_once_and_tags_invalidate_answers() {
     assert_eq!(invalidated.expect("it answers").status, 204);
     assert_eq!(ask(tagged).await, (200, 4), "after the invalidation");
     assert_eq!(ask(json!({"idempotency_key": "a"})).await, (200, 4), "it has no tag");
+}
+
+#[tokio::test]
+async fn an_expired_response_replaces_only_a_failure_of_its_own_provider() {
+    static STATUS: AtomicU16 = AtomicU16::new(200);
+    let node = Scripted::start(|_, _| match STATUS.load(Ordering::Relaxed) {
+        200 => completion(1),
+        code => status(code, json!({"error": {"message": "no"}})),
+    })
+    .await;
+    node.provider("p", json!({})).await;
+    run(&node.url, "mode emergency --for 10m", 0);
+
+    for (of_provider, expected) in
+        [(200, (200, "miss")), (200, (200, "miss")), (503, (200, "stale")), (400, (400, "miss"))]
+    {
+        STATUS.store(of_provider, Ordering::Relaxed);
+        let response = reply(node.request(CHAT, &prompt("m", json!({}))).header("x-tollgate-cache", "ttl=1")).await;
+        assert_eq!((response.status, response.header("x-tollgate-cache")), expected, "{response:?}");
+
+        // Outlast the TTL and the deduplication window.
+        tokio::time::sleep(Duration::from_millis(2_100)).await;
+    }
 }

@@ -16,7 +16,7 @@ use crate::fair_cache::tenant_key;
 use crate::millis;
 use crate::plan::Plan;
 use crate::response_cache::JoinOptions;
-use crate::shared_response::SharedResponse;
+use crate::shared_response::{Origin, SharedResponse};
 use crate::sharing::Part;
 
 /// How long past its TTL a cached response may be served in reduced and emergency mode.
@@ -34,12 +34,14 @@ impl Caller {
         let (call, trace, form) = (plan.call, plan.trace, plan.call.operation.form());
 
         // Check before reserving, because a cached or shared response costs no tokens.
-        let lead = match self.join(plan, &candidates, catalog.epochs(), settings).await {
-            Part::Responded(response, origin) => {
-                let reused = self.charge_reuse(plan, || response.to_response(origin)).await?;
-                trace.answered_by(origin.source(), &response.provider, response.usage());
-                return Ok(reused);
-            }
+        let join = |max_stale| self.join(plan, &candidates, (catalog.epochs(), settings), max_stale);
+        let (part, stale) = match join(self.max_stale()).await {
+            // Another provider may have changed the mode, so the call's own must fail first.
+            Part::Responded(response, Origin::Stale) => (join(Duration::ZERO).await, Some(response)),
+            part => (part, None),
+        };
+        let lead = match part {
+            Part::Responded(response, origin) => return self.reuse(plan, &response, origin).await,
             Part::Follows(stream, provider) => {
                 return self.charge_reuse(plan, || stream.to_response(provider, form, trace.clone())).await;
             }
@@ -47,7 +49,11 @@ impl Caller {
             Part::Alone => None,
         };
 
-        let (response, provider) = self.with_model_fallback(plan, candidates, (catalog, settings)).await?;
+        let made = self.with_model_fallback(plan, candidates, (catalog, settings)).await;
+        if let Some(stale) = stale.filter(|_| is_outage(made.as_ref().map(|(response, _)| response))) {
+            return self.reuse(plan, &stale, Origin::Stale).await;
+        }
+        let (response, provider) = made?;
 
         // Errors that any identical call would get are shared with waiters, but not cached.
         let is_final = matches!(response.status, 200..=299 | 400 | 404 | 413 | 422);
@@ -75,8 +81,23 @@ impl Caller {
         self.options.cache.is_some() && settings.cache != Some(false)
     }
 
+    /// Returns how long past its TTL a cached response may replace a provider's failure.
+    fn max_stale(&self) -> Duration {
+        match self.api_service.node().guards().mode() {
+            Mode::Normal => Duration::ZERO,
+            Mode::Reduced => STALE_IN_REDUCED,
+            Mode::Emergency => STALE_IN_EMERGENCY,
+        }
+    }
+
     /// Looks up the cache and joins any identical in-flight call.
-    async fn join(&self, plan: &Plan<'_>, candidates: &[Candidate], epochs: &CacheEpochs, settings: &Route) -> Part {
+    async fn join(
+        &self,
+        plan: &Plan<'_>,
+        candidates: &[Candidate],
+        (epochs, settings): (&CacheEpochs, &Route),
+        max_stale: Duration,
+    ) -> Part {
         let call = plan.call;
         let window = self.options.deduplication.filter(|_| settings.deduplication != Some(false));
         let (keeps, shares) = (self.keeps(settings), window.is_some());
@@ -94,19 +115,33 @@ impl Caller {
             epoch: epochs.of(&call.context, &call.tags),
         };
         let identity = tenant_key(call.tenant_id(), call_identity(sharers, &call.cache, call.operation, plan.body));
-        let stale = match self.api_service.node().guards().mode() {
-            Mode::Normal => Duration::ZERO,
-            Mode::Reduced => STALE_IN_REDUCED,
-            Mode::Emergency => STALE_IN_EMERGENCY,
-        };
         let join_options = JoinOptions {
             call: plan.id,
             shares,
             max_age_ms: if keeps { call.cache.max_age.map(millis) } else { window.map(millis) },
-            stale_ms: millis(stale),
+            stale_ms: millis(max_stale),
             now_ms: self.now_ms(),
         };
         self.sharing.join(identity, join_options, plan.deadline).await
+    }
+
+    /// Serves the complete response to an identical call.
+    async fn reuse(
+        &self,
+        plan: &Plan<'_>,
+        shared: &SharedResponse,
+        origin: Origin,
+    ) -> Result<ClientResponse, CallError> {
+        // An attempt that was sent has paid for the request.
+        let response = if plan.trace.sent().is_some() {
+            let mut response = shared.to_response(origin);
+            response.set_cost(0);
+            response
+        } else {
+            self.charge_reuse(plan, || shared.to_response(origin)).await?
+        };
+        plan.trace.answered_by(origin.source(), &shared.provider, shared.usage());
+        Ok(response)
     }
 
     /// Charges the client one request for a cached or shared response. Provider limits are not charged.
@@ -132,5 +167,14 @@ impl Caller {
         response.headers.extend(rate_headers(plan.call.operation.form(), tightest, |_| None, self.now_ms()));
         response.set_cost(0);
         Ok(response)
+    }
+}
+
+/// Returns whether a call failed because of its providers, and not because of its request or its limits.
+fn is_outage(outcome: Result<&ClientResponse, &CallError>) -> bool {
+    match outcome {
+        Ok(response) => matches!(response.status, 408 | 429 | 500..),
+        Err(CallError::NoFailover(error, _)) => is_outage(Err(error)),
+        Err(error) => matches!(error, CallError::Open(..) | CallError::Paused(..)) || !error.is_before_call(),
     }
 }

@@ -175,9 +175,9 @@ impl Drop for Inner {
             span.end(&record);
         }
         if let Some(tracker) = &self.tracker {
-            // The record names only the last provider. A working fallback must not hide the outage of the others.
+            // The record names only the last provider. A fallback or a stale response must not hide an outage.
             for (provider, (model, failure)) in std::mem::take(self.provider_failures.get_mut()) {
-                if provider != record.provider {
+                if provider != record.provider || record.source == AnswerSource::StaleCache {
                     tracker.count(&CallRecord { provider, model, error: Some(failure), ..CallRecord::default() });
                 }
             }
