@@ -314,7 +314,8 @@ fn openai_line(id: &str, fate: &str, model: &str, text: &str) -> Value {
         "invalid" => (400, invalid("bad prompt")),
         "overloaded" => (500, json!({"error": {"type": "server_error", "message": "try again"}})),
         _ => {
-            let choice = json!({"index": 0, "finish_reason": "stop", "message": {"role": "assistant", "content": format!("re: {text}")}});
+            let reason = if text.starts_with("endless") { "length" } else { "stop" };
+            let choice = json!({"index": 0, "finish_reason": reason, "message": {"role": "assistant", "content": format!("re: {text}")}});
             let usage = json!({"prompt_tokens": 40, "completion_tokens": 20});
             (
                 200,

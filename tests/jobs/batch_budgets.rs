@@ -112,3 +112,15 @@ async fn a_message_that_is_denied_while_another_reservation_commits_is_retried_s
     let path = format!("/v1/batches/{}", batch["id"].as_str().unwrap());
     until("the batch completes", PATIENCE, async || node.cluster.get(1, &path).await.body["succeeded"] == 2).await;
 }
+
+#[tokio::test]
+async fn only_a_cap_that_was_added_fails_a_message_of_a_provider_batch() {
+    let setup = Setup::start(1, "gpt-5.4", 60).await;
+    for (max_tokens, expected) in [(json!(null), json!("capped")), (json!(100), json!(null))] {
+        let batch = json!({"parameters": {"max_tokens": max_tokens}, "max_cost_micros": 1_000_000});
+        let id = setup.submit(&["endless"], batch).await;
+        setup.until_batch(&id, "status", "completed").await;
+        assert_eq!(setup.results(&id).await[0]["error_class"], expected);
+    }
+    setup.assert_charged(2).await;
+}

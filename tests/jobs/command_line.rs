@@ -216,6 +216,31 @@ async fn raising_the_cost_limit_runs_only_the_remaining_messages() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_message_that_reaches_an_added_cap_fails_and_can_be_retried() {
+    fn respond(_provider: &str, body: &Value) -> Response {
+        let cap = body["max_completion_tokens"].as_u64().unwrap_or(u64::MAX);
+        let (content, reason) = if cap < 20_000 { ("half", "length") } else { ("whole", "stop") };
+        let usage = json!({"prompt_tokens": 10, "completion_tokens": cap.min(20_000)});
+        status(200, json!({"choices": [{"message": {"content": content}, "finish_reason": reason}], "usage": usage}))
+    }
+    let node = Scripted::start(respond).await;
+    node.provider("p", json!({"kind": "openai", "prices": {"gpt-5": {"input": 0, "output": 10}}})).await;
+    let shell = Shell::new(&node.url);
+    shell.check("queues create mail --model p/gpt-5 --temperature 0", 0, &[]);
+
+    // The messages are identical and cacheable, but neither may succeed with the other's response.
+    shell.write("in.csv", "text\none\none\n");
+    let id = batch_id(&shell.check(&format!("{SUBMIT} --output out.jsonl --max-cost 0.4"), 1, &[]));
+    let results = shell.read("out.jsonl");
+    assert_eq!([r#""error_class":"capped""#, r#""result":"half""#].map(|text| results.matches(text).count()), [2, 2]);
+
+    shell.check(&format!("batches resume {id} --max-cost 10"), 0, &[]);
+    shell.check(&format!("batches retry {id}"), 0, &[]);
+    shell.check(&format!("batches watch {id} --output out.jsonl"), 0, &["cost: $0.40"]);
+    assert_eq!(shell.read("out.jsonl").matches(r#""result":"whole""#).count(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn resuming_says_that_a_message_cancelled_individually_does_not_run() {
     let (node, shell) = priced().await;
     shell.check("queues pause mail", 0, &[]);

@@ -30,6 +30,9 @@ const LONGEST_WAIT: Duration = Duration::from_secs(300);
 /// Maximum length of a stored error or waiting reason.
 const MAX_ERROR_CHARACTERS: usize = 1_000;
 
+/// The error class of a message whose response was cut short by a `max_tokens` that Tollgate added.
+pub(crate) const CAPPED: &str = "capped";
+
 /// An attempt at a message.
 pub(crate) struct Attempt<'a> {
     /// The attempt number, starting at 1.
@@ -51,6 +54,7 @@ impl Attempt<'_> {
         // With a delay, the header may be the proxy's advice to SDKs. A batch message can wait longer than they do.
         let should_retry =
             response.header("x-should-retry").and_then(|value| value.parse().ok()).filter(|_| asked.is_none());
+        let reached_cap = response.reached_cap();
         let ResponseBody::Whole(body) = response.body else {
             return failure(call, "provider", "the provider returned an unexpected stream", None);
         };
@@ -59,7 +63,15 @@ impl Attempt<'_> {
         }
         if response.status < 300 {
             call.details = details_of(&body);
-            return CallResult::Succeeded(call, body);
+            let Some(cap) = reached_cap else { return CallResult::Succeeded(call, body) };
+
+            // Another attempt would get the same cap, and be billed again.
+            call.class = CAPPED.to_owned();
+            call.error = format!(
+                "the response reached the cap of {cap} tokens that Tollgate added; \
+                 set `max_tokens`, or raise the maximum cost or the budget, and retry"
+            );
+            return CallResult::Failed { call, answer: body, retry_in_ms: None };
         }
 
         // A response that an identical call shared has no parsed error.

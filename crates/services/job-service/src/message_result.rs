@@ -5,6 +5,7 @@ use tollgate_api::RawJson;
 use tollgate_jobs::query::FoundMessage;
 use tollgate_jobs::{CallDetails, CallSummary, MessagePhase, Outcome};
 
+use crate::call_results::CAPPED;
 use crate::message::RawMessage;
 use crate::response::{Output, details_of};
 
@@ -66,7 +67,7 @@ impl MessageResult {
 
         // The response is the source, because a stored call may have no details.
         let response = String::from_utf8_lossy(&found.answer);
-        let (output, details) = if status == "succeeded" {
+        let (output, details) = if status == "succeeded" || call.class == CAPPED {
             (Output::of(&response), details_of(&found.answer))
         } else {
             (Output::default(), CallDetails::default())

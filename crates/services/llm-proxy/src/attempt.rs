@@ -9,6 +9,7 @@ use tollgate_api::MAX_LABEL_VALUE_BYTES;
 use tollgate_llm::{Candidate, Failure, ProviderKind};
 use tollgate_upstreams::{CallReport, LaneName, PROVIDER_PREFIX, Tenant};
 
+use crate::added_cap::below_maximum;
 use crate::breaker_permit::BreakerPermit;
 use crate::call::ACCOUNT_HEADERS;
 use crate::call_error::CallError;
@@ -148,6 +149,7 @@ impl Caller {
             .map_err(|error| Failed::new(Failure::Unfit, error))?;
         prepared.cap_translated(plan.call.operation, self.options.default_max_tokens);
         reserve_cost(plan, candidate, prepared, &self.options, &mut bill.held_micros).await?;
+        bill.cap = below_maximum(prepared.cap, &prepared.spec);
 
         // A bound tenant has its own breaker: its requests may be the cause of the failures.
         let tenant = plan.call.is_bound.then(|| Tenant::new([plan.call.entitled().as_str()]));

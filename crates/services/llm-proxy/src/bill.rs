@@ -14,6 +14,7 @@ use tollgate_llm::{
 };
 use tollgate_text::decimal_dollars;
 
+use crate::added_cap::CAP_HEADER;
 use crate::caller::Caller;
 use crate::follower::Follower;
 use crate::plan::Plan;
@@ -26,9 +27,6 @@ pub(crate) const BACKGROUND_TIMEOUT: Duration = Duration::from_secs(12 * 3_600);
 
 /// How long a response waits for its settlement. An election must not hold it up.
 pub(crate) const COMMIT_WAIT: Duration = Duration::from_secs(1);
-
-/// The response header with the `max_tokens` that Tollgate added.
-pub(crate) const CAP_HEADER: &str = "x-tollgate-max-tokens";
 
 /// What is known about an attempt's usage.
 #[derive(Clone, Copy)]
@@ -63,7 +61,8 @@ pub(crate) struct Bill {
     is_free: bool,
     /// Anthropic does not count cache reads towards its input rate.
     exempts_cache_reads: bool,
-    cap: Option<u64>,
+    /// The `max_tokens` that Tollgate added, unless it is the model's own maximum.
+    pub(crate) cap: Option<u64>,
     /// The length of the request's text, if the estimator should learn from the usage.
     text_bytes: Option<usize>,
     /// The time of the reservation, which selects the budget's window and the report's day.
@@ -93,7 +92,7 @@ impl Bill {
             tariff: prepared.tariff,
             is_free,
             exempts_cache_reads: candidate.provider.kind == ProviderKind::Anthropic,
-            cap: prepared.cap.filter(|cap| prepared.spec.max_output != Some(*cap)),
+            cap: None,
             text_bytes: is_text.then(|| prepared.body.text_bytes()),
             at_ms,
             labels: Some(spend_labels(plan, candidate)),

@@ -8,14 +8,14 @@ use tollgate_adaptive::Mode;
 use tollgate_api::AcquireRequest;
 use tollgate_llm::{CacheEpochs, Candidate, Catalog, Charge, Route, Sharers, call_identity, rate_headers};
 
-use crate::bill::{CAP_HEADER, COMMIT_WAIT};
+use crate::bill::COMMIT_WAIT;
 use crate::call_error::CallError;
 use crate::caller::Caller;
 use crate::client_response::ClientResponse;
 use crate::fair_cache::tenant_key;
 use crate::millis;
 use crate::plan::Plan;
-use crate::response_cache::JoinOptions;
+use crate::response_cache::{JoinOptions, Progress};
 use crate::shared_response::{Origin, SharedResponse};
 use crate::sharing::Part;
 
@@ -59,9 +59,15 @@ impl Caller {
         let is_final = matches!(response.status, 200..=299 | 400 | 404 | 413 | 422);
         let Some(lead) = lead.filter(|_| is_final) else { return Ok(response) };
 
+        // A shared response does not carry its cap, so another message of a batch would accept it as complete.
+        let is_cut = response.reached_cap().is_some();
+        if is_cut && call.is_single() {
+            lead.end(Progress::TooLarge);
+            return Ok(response);
+        }
+
         // A response that was shortened for a nearly spent budget must not outlive that budget.
-        let cap = response.header(CAP_HEADER).and_then(|cap| cap.parse::<u64>().ok());
-        let is_shortened = cap.is_some_and(|cap| cap < self.options.default_max_tokens);
+        let is_shortened = is_cut || response.added_cap().is_some_and(|cap| cap < self.options.default_max_tokens);
         let is_kept = self.keeps(settings) && response.error.is_none() && !is_shortened;
         let fresh = call.cache.keeps(plan.body, call.operation).filter(|_| is_kept).unwrap_or_default();
         let shared = SharedResponse {

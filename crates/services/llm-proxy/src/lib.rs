@@ -5,6 +5,7 @@
 
 #![warn(missing_docs)]
 
+mod added_cap;
 mod attempt;
 mod attempts;
 mod batch_room;

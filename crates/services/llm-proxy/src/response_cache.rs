@@ -58,7 +58,7 @@ pub(crate) enum Joined {
     Wait,
     /// An identical call is streaming its response, and this call can follow the stream.
     Follow(Followed),
-    /// The response is too large to share, so each call must go to the provider.
+    /// The response cannot be shared, so each call must go to the provider.
     Apart,
 }
 
@@ -79,6 +79,7 @@ pub(crate) enum Progress {
     Streams(String),
     Responded(SharedResponse),
     Failed,
+    /// The response cannot be shared, because of its size or because it was cut short.
     TooLarge,
 }
 

@@ -278,7 +278,7 @@ fn error_of(call: &CallSummary) -> RawJson {
         (503 | 529, _) => "overloaded_error",
         (504, _) | (_, "timeout") => "timeout_error",
         (_, "rate_limit") => "rate_limit_error",
-        (_, "invalid") => "invalid_request_error",
+        (_, "invalid" | "capped") => "invalid_request_error",
         _ => "api_error",
     };
     RawJson::of(&json!({"type": "error", "error": {"type": kind, "message": call.error}, "request_id": null}))

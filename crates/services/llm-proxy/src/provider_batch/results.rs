@@ -10,6 +10,7 @@ use tollgate_llm::{
 
 use super::client::{BatchClient, BatchError};
 use super::receipt::Receipt;
+use crate::added_cap::{CAP_HEADER, below_maximum};
 use crate::call_error::{CallError, class_of};
 use crate::client_response::{ClientResponse, ResponseBody};
 use crate::follower::{MAX_ITEMS, Snapshot};
@@ -155,11 +156,8 @@ impl BatchClient {
             BatchResult::Response(body) => body.as_bytes(),
         };
 
-        let amount = (!self.operation.is_free()).then_some(amount(
-            &Receipt::parse(receipt)?,
-            usage_of_failure(body),
-            body.len() as u64,
-        ));
+        let receipt = Receipt::parse(receipt)?;
+        let amount = (!self.operation.is_free()).then_some(amount(&receipt, usage_of_failure(body), body.len() as u64));
         let body = if is_translated {
             let translated = translate_response(
                 ClientFormat { form, is_json_mode: self.destination.is_json_mode },
@@ -170,7 +168,9 @@ impl BatchClient {
         } else {
             Ok(body.to_vec())
         };
-        let response = body.map(|body| self.with_provider(ClientResponse::json(200, Vec::new(), body.into())));
+        let cap = below_maximum(receipt.cap, &self.candidate.provider.spec(&self.candidate.model));
+        let headers = Vec::from_iter(cap.map(|cap| (CAP_HEADER, cap.to_string())));
+        let response = body.map(|body| self.with_provider(ClientResponse::json(200, headers, body.into())));
         Ok(Some(BatchOutcome { response, amount }))
     }
 

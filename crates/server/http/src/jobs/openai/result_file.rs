@@ -204,7 +204,7 @@ fn encode(found: &FoundMessage, kind: Kind) -> Option<Vec<u8>> {
 /// Maps the class of a failure without a provider response to an error code.
 fn code_of(class: &str) -> &'static str {
     match class {
-        "invalid" => "invalid_request",
+        "invalid" | "capped" => "invalid_request",
         "rate_limit" => "rate_limit_exceeded",
         "timeout" => "request_timeout",
         _ => "server_error",
