@@ -82,6 +82,38 @@ fn visitor_cannot_bypass_an_exhausted_limit() {
 }
 
 #[test]
+fn path_parameters_avoid_no_limit_on_any_server() {
+    let limits = "
+limits:
+  - {name: site, match: {endpoint: web}, except: [{path: [/static/*, '*.css']}], rate: 100, per: 1d}
+  - {name: login, match: {path: /login}, replaces: [site], rate: 100, per: 1d}
+  - {name: api, match: {path: /api/*}, by: [path], rate: 100, per: 1d}
+  - {name: zip, match: {path: '*.zip'}, rate: 100, per: 1d}
+  - {name: once, match: {path: /once*}, by: [path], rate: 1, per: 1d}";
+    let node = Home::with_config(&format!("cluster: {{deadline: 10s}}{limits}")).start();
+    for (uri, expected) in [
+        ("/;a/login", "login"),
+        ("/login;jsessionid=1", "login"),
+        ("/login;.css", "login"),
+        ("/;a%2Fb/login", "login"),
+        ("/static/..;/login", "login"),
+        ("/static/;a/../login", "login"),
+        ("/api;a/orders", "api site"),
+        ("/api/..;/static/a", "api site"),
+        ("/files/a;b.zip", "site zip"),
+        ("/static;a/b", "site"),
+        ("/static/b;a", ""),
+    ] {
+        let response = send(&node, &forwarded("", uri));
+        let applied =
+            ["api", "login", "site", "zip"].into_iter().filter(|name| response.contains(&format!("\"{name}\";")));
+        assert_eq!((&response[9..12], &*applied.collect::<Vec<_>>().join(" ")), ("200", expected), "{uri}");
+    }
+    let statuses = ["/once;a", "/once;b", "/api;a/b;c.zip"].map(|uri| status(&node, &forwarded("", uri)));
+    assert_eq!(statuses, [200, 429, 400]);
+}
+
+#[test]
 fn connection_alternates_between_routes_and_skips_bodies() {
     let by_key = |method| format!("{method} /v1/forward_auth HTTP/1.1|host: tollgate|X-API-KEY: abc");
     let (put, head, other) = (by_key("PUT"), by_key("HEAD"), "GET /v1/mode HTTP/1.1|host: localhost");

@@ -5,7 +5,7 @@
 
 mod label_values;
 pub(crate) mod limit_warnings;
-mod path;
+mod path_parameters;
 pub(crate) mod route;
 pub(crate) mod service;
 pub(crate) mod subrequest;

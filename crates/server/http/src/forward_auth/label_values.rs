@@ -45,6 +45,11 @@ pub(super) fn method(method: &[u8]) -> Cow<'_, str> {
     if method.iter().any(u8::is_ascii_lowercase) { text(method).to_ascii_uppercase().into() } else { text(method) }
 }
 
+/// Returns the normalized path, or `None` if it is ambiguous.
+pub(super) fn path(path: &[u8]) -> Option<Cow<'_, str>> {
+    (!tollgate_url_path::is_ambiguous(path)).then(|| tollgate_url_path::normalize(path))
+}
+
 /// Returns the last host of a list in lowercase, without a port or a final dot.
 pub(super) fn host(hosts: &[u8]) -> Cow<'_, str> {
     let authority = hosts.rsplit(|byte| *byte == b',').next().unwrap_or_default().trim_ascii();

@@ -11,7 +11,6 @@ use tollgate_review::{Review, Traffic, definition_warnings, exception_field};
 use tollgate_text::is_lookalike;
 
 use super::label_values::{self, HASH_DIGITS};
-use super::path;
 
 /// Why a concurrency limit protects nothing behind a proxy. It follows the words "forward auth".
 pub(super) const CONCURRENCY_PROBLEM: &str = "cannot enforce a concurrency limit, because a proxy does not report when \
@@ -207,6 +206,6 @@ fn normal_path(pattern: &str) -> Option<String> {
     if pattern.split('%').skip(1).any(|escape| escape.bytes().take(2).any(|byte| byte == b'*')) {
         return None;
     }
-    let normal = path::normalize(pattern.split(['?', '#']).next()?.as_bytes())?;
+    let normal = label_values::path(pattern.split(['?', '#']).next()?.as_bytes())?;
     Some(normal[usize::from(pattern.starts_with('*'))..].to_owned())
 }

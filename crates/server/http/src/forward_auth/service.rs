@@ -16,6 +16,7 @@ use tollgate_node::{Label, Request, Verdict, VerdictView};
 use tollgate_telemetry::{Front, FrontError};
 
 use crate::forward_auth::limit_warnings::CONCURRENCY_PROBLEM;
+use crate::forward_auth::path_parameters;
 use crate::forward_auth::subrequest::{Ambiguous, Subrequest};
 use crate::proxies::TrustedProxies;
 use crate::render::write_visitor_headers;
@@ -98,10 +99,11 @@ impl ForwardAuthService {
             addresses.record(subrequest.peer, subrequest.visitor_address());
         }
 
-        let mut labels = Labels::new();
-        self.collect_labels(permissions, subrequest, &mut labels)?;
+        let stripped_path = subrequest.path_without_parameters().map_err(|Ambiguous| ambiguous("path"))?;
+        let (mut labels, mut stripped_labels) = (Labels::new(), Labels::new());
+        self.collect_labels(permissions, subrequest, None, &mut labels)?;
 
-        let request = Request {
+        let mut request = Request {
             prefix: permissions.prefix(),
             endpoint: &self.endpoint,
             labels: &labels,
@@ -112,6 +114,13 @@ impl ForwardAuthService {
             max_wait: Duration::ZERO,
             reserve: None,
         };
+        if let Some(path) = &stripped_path {
+            self.collect_labels(permissions, subrequest, Some(path), &mut stripped_labels)?;
+            let stripped = Request { labels: &stripped_labels, ..request };
+            request = path_parameters::stricter(&api_service.node().limits(), request, stripped)
+                .map_err(|Ambiguous| ambiguous("path"))?;
+        }
+
         let mut with_permit = None;
         let mut render = |_: &Request<'_>, outcome: Outcome<'_>| with_permit = render(outcome, response);
         api_service.acquire_each(permissions, &[request], &mut render).await;
@@ -175,17 +184,19 @@ impl ForwardAuthService {
         authorize(None).ok()
     }
 
-    /// Adds the labels in the order of their names. The token's labels replace those of the request.
+    /// Adds the labels in the order of their names. `path` and the token's labels replace those of the request.
     fn collect_labels<'a, 'r: 'a>(
         &'a self,
         permissions: &'a Permissions,
         subrequest: &Subrequest<'r>,
+        path: Option<&'a str>,
         labels: &mut Labels<'a>,
     ) -> Result<(), Problem> {
-        for (index, (name, _)) in self.sources.iter().enumerate() {
-            let value = subrequest.label_value(index).map_err(|Ambiguous| {
-                problem(StatusCode::BAD_REQUEST, format!("the request has an ambiguous or conflicting `{name}`"))
-            })?;
+        for (index, (name, source)) in self.sources.iter().enumerate() {
+            let value = match (source, path) {
+                (LabelSource::Path, Some(path)) => Some(path.into()),
+                _ => subrequest.label_value(index).map_err(|Ambiguous| ambiguous(name))?,
+            };
             if let Some(value) = value {
                 labels.push((name.into(), value));
             }
@@ -198,6 +209,10 @@ impl ForwardAuthService {
         }
         Ok(())
     }
+}
+
+fn ambiguous(label: &str) -> Problem {
+    problem(StatusCode::BAD_REQUEST, format!("the request has an ambiguous or conflicting `{label}`"))
 }
 
 /// Writes the response. Returns the verdict if it holds a permit.

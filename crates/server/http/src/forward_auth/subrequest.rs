@@ -9,7 +9,7 @@ use smallvec::SmallVec;
 use tollgate_api::MAX_LABELS;
 use tollgate_config::{LabelSource, RequestField};
 
-use crate::forward_auth::{label_values, path};
+use crate::forward_auth::label_values;
 use crate::proxies::{FORWARDED_FOR, TrustedProxies};
 
 /// The path of the route. Envoy appends the visitor's path and query to it.
@@ -181,7 +181,7 @@ impl<'a> Subrequest<'a> {
             LabelSource::Host => {
                 Some(label_values::host(self.options.and(self.forwarded_host).unwrap_or(self.own_host)))
             }
-            LabelSource::Path => Some(path::normalize(self.path_and_query()?.0).ok_or(Ambiguous)?),
+            LabelSource::Path => Some(label_values::path(self.path_and_query()?.0).ok_or(Ambiguous)?),
             LabelSource::Value(value) => Some(value.into()),
             LabelSource::Header(field) => self.fields[index].get()?.map(|value| field_value(field, value.into())),
             LabelSource::Cookie(field) => {
@@ -192,6 +192,12 @@ impl<'a> Subrequest<'a> {
             }
         };
         Ok(value)
+    }
+
+    /// Returns the path as a servlet container reads it, or `None` if it has no parameters.
+    pub(super) fn path_without_parameters(&self) -> Result<Option<String>, Ambiguous> {
+        let Some(path) = tollgate_url_path::without_parameters(self.path_and_query()?.0) else { return Ok(None) };
+        Ok(Some(label_values::path(&path).ok_or(Ambiguous)?.into_owned()))
     }
 
     pub(super) fn visitor_address(&self) -> IpAddr {
