@@ -114,6 +114,19 @@ limits:
 }
 
 #[test]
+fn a_label_from_the_address_identifies_an_ipv6_network() {
+    let config = "
+cluster: {deadline: 10s}
+forward_auth: {labels: {user: ip}}
+limits:
+  - {name: users, match: {endpoint: web}, except: [{ip: '2001:db8::9'}], by: [user], rate: 1, per: 1d}";
+    let node = Home::with_config(config).start();
+    let addresses = ["2001:db8::1", "2001:db8::2", "2001:db8::9", "2001:db8:0:1::1", "192.0.2.1", "192.0.2.2"];
+    let statuses = addresses.map(|address| status(&node, &LOGIN.replace("192.0.2.1", address)));
+    assert_eq!(statuses, [200, 429, 200, 200, 200, 200]);
+}
+
+#[test]
 fn connection_alternates_between_routes_and_skips_bodies() {
     let by_key = |method| format!("{method} /v1/forward_auth HTTP/1.1|host: tollgate|X-API-KEY: abc");
     let (put, head, other) = (by_key("PUT"), by_key("HEAD"), "GET /v1/mode HTTP/1.1|host: localhost");

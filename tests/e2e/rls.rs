@@ -29,6 +29,8 @@ descriptors:
   - {key: paced, rate_limit: {unit: year, requests_per_unit: 10, algorithm: token_bucket}}
   - {key: hundred, rate_limit: {unit: year, requests_per_unit: 100}}
   - {key: priced, rate_limit: {unit: year, requests_per_unit: 10, count_denied: false}}
+  - {key: remote_address, rate_limit: {unit: year, requests_per_unit: 10}}
+  - {key: remote_address, value: '2001:db8::9', rate_limit: {unit: year, requests_per_unit: 100}}
 ";
 
 /// Starts a node with [`RULES`] and further settings under `rls`.
@@ -103,6 +105,25 @@ async fn a_request_without_its_own_cost_charges_all_descriptors_or_none() {
         ten=b ten=b@1 -> 429 over over
         shadow=b@0 -> 429 over";
     check(&start(""), script).await;
+}
+
+#[tokio::test]
+async fn ipv6_addresses_share_the_bucket_of_their_network_unless_a_rule_names_one() {
+    let node = start("");
+    for (address, limit, remaining) in [
+        ("2001:db8::1", None, 9),
+        ("2001:db8::2", None, 8),
+        ("2001:db8::3", Some(json!({"requestsPerUnit": 20, "unit": "YEAR"})), 17),
+        ("2001:db8::9", None, 99),
+        ("2001:db8:0:1::1", None, 9),
+        ("192.0.2.1", None, 9),
+        ("::ffff:192.0.2.1", None, 8),
+        ("::ffff:192.0.2.2", None, 9),
+    ] {
+        let descriptor = json!({"entries": [{"key": "remote_address", "value": address}], "limit": limit});
+        let response = node.post("/json", json!({"domain": "web", "descriptors": [descriptor]})).await;
+        assert_eq!(response.body["statuses"][0]["limitRemaining"], remaining, "{address}");
+    }
 }
 
 #[tokio::test]

@@ -10,6 +10,9 @@ use prost::Message;
 
 use crate::error::RlsError;
 
+/// The key of the entry that Envoy's action `remote_address` sends.
+pub(crate) const REMOTE_ADDRESS: &[u8] = b"remote_address";
+
 /// Bounds on a request, far above the needs of a route. Descriptors are compared in pairs.
 pub(crate) const MAX_DESCRIPTORS: usize = 1_000;
 const MAX_ENTRIES: usize = 10_000;
@@ -58,7 +61,7 @@ impl RateLimitRequest {
     /// Returns the visitor's address, if the proxy has sent it with the action `remote_address`.
     pub(crate) fn remote_address(&self) -> Option<IpAddr> {
         let mut entries = self.descriptors.iter().flat_map(|descriptor| &descriptor.entries);
-        str::from_utf8(&entries.find(|entry| &*entry.key == b"remote_address")?.value).ok()?.parse().ok()
+        str::from_utf8(&entries.find(|entry| &*entry.key == REMOTE_ADDRESS)?.value).ok()?.parse().ok()
     }
 
     /// Estimates the memory needed to decide the request and respond, apart from its text.

@@ -7,6 +7,7 @@ use std::net::IpAddr;
 
 use percent_encoding::{CONTROLS, percent_encode};
 use sha2::{Digest, Sha256};
+use tollgate_limiter::Grouping;
 
 /// Length of a hash in hexadecimal digits.
 pub(super) const HASH_DIGITS: usize = 32;
@@ -38,6 +39,11 @@ pub(super) fn address(address: IpAddr) -> String {
     }
     text.pop();
     text
+}
+
+/// Returns an address as the identity of a visitor. A subscriber can use any IPv6 address of its /64 network.
+pub(super) fn visitor(address: &str) -> Cow<'_, str> {
+    Grouping::new("ip/64").normalised(address)
 }
 
 /// Returns the method in uppercase, because some frameworks ignore its case.

@@ -173,6 +173,7 @@ impl ForwardAuthCheck {
 fn mismatch(label: &str, source: &LabelSource, pattern: &str) -> Option<String> {
     let normal = match source {
         LabelSource::Host if Network::parse(pattern).is_some() => return None,
+        LabelSource::Ip if label != "ip" => label_values::visitor(pattern).into_owned(),
         LabelSource::Method => label_values::method(pattern.as_bytes()).into_owned(),
         LabelSource::Host => label_values::host(pattern.as_bytes()).into_owned(),
         LabelSource::Path if has_parameter(pattern) => {

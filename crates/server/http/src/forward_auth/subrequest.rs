@@ -174,9 +174,13 @@ impl<'a> Subrequest<'a> {
 
     /// Returns the value of the source at `index`, or `None` if the request lacks it.
     pub(super) fn label_value(&self, index: usize) -> Result<Option<Cow<'a, str>>, Ambiguous> {
-        let sources = self.sources;
-        let value = match &sources[index].1 {
-            LabelSource::Ip => Some(label_values::address(self.visitor_address()).into()),
+        let (name, source) = &self.sources[index];
+        let value = match source {
+            LabelSource::Ip if name == "ip" => Some(label_values::address(self.visitor_address()).into()),
+            // Only `ip` can be grouped in a limit's `by`.
+            LabelSource::Ip => {
+                Some(label_values::visitor(&label_values::address(self.visitor_address())).into_owned().into())
+            }
             LabelSource::Method => Some(label_values::method(self.method.get()?.unwrap_or(self.own_method))),
             LabelSource::Host => {
                 Some(label_values::host(self.options.and(self.forwarded_host).unwrap_or(self.own_host)))

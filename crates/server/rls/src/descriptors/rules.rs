@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
 use smallvec::SmallVec;
+use tollgate_limiter::Grouping;
 
 use super::rate::Rate;
+use crate::messages::REMOTE_ADDRESS;
 
 /// The key and the value of a request's descriptor entry. Values come from visitors and need not be UTF-8.
 pub(crate) type Entry<'a> = (&'a [u8], &'a [u8]);
@@ -107,8 +109,10 @@ impl Domain {
             let configured = descriptor.composite.as_bytes();
             if descriptor.share_threshold {
                 found.add_to_bucket(&[b"", configured]);
-            } else {
+            } else if descriptor.exact_value(key).is_some() {
                 found.add_to_bucket(&[key, value]);
+            } else {
+                found.add_entry_to_bucket((key, value));
             }
             if is_detailed {
                 let text = String::from_utf8_lossy(value);
@@ -127,7 +131,7 @@ impl Domain {
     pub(crate) fn overridden(&self, entries: &[Entry<'_>]) -> (Match, Name) {
         let (mut found, mut keys) = (Match::new(&self.name, None), Name::new());
         for &(key, value) in entries {
-            found.add_to_bucket(&[key, value]);
+            found.add_entry_to_bucket((key, value));
             let is_secret = tollgate_text::is_secret(&String::from_utf8_lossy(key), &String::from_utf8_lossy(value));
             add_to_metric(&mut found.metric, (key, if is_secret { b"".as_slice() } else { value }));
             add_to_metric(&mut keys, (key, b""));
@@ -141,6 +145,17 @@ impl Match {
         let mut found = Self { rule, bucket: Name::new(), metric: Name::new() };
         found.add_to_bucket(&[domain.as_bytes()]);
         found
+    }
+
+    /// An IPv6 address counts as its /64 network, because a subscriber can use any address of it.
+    fn add_entry_to_bucket(&mut self, (key, value): Entry<'_>) {
+        if key == REMOTE_ADDRESS
+            && let Ok(address) = str::from_utf8(value)
+        {
+            self.add_to_bucket(&[key, Grouping::new("ip/64").normalised(address).as_bytes()]);
+        } else {
+            self.add_to_bucket(&[key, value]);
+        }
     }
 
     /// Each part has a length prefix, so that no value can name the bucket of other entries.
@@ -173,6 +188,13 @@ pub(super) struct Descriptor {
     pub(super) share_threshold: bool,
     pub(super) value_to_metric: bool,
     pub(super) children: Level,
+}
+
+impl Descriptor {
+    /// Returns the only value of `key` that the descriptor matches, or `None` if it matches several.
+    fn exact_value(&self, key: &[u8]) -> Option<&[u8]> {
+        self.composite.as_bytes().get(key.len() + 1..).filter(|_| !self.composite.contains('*'))
+    }
 }
 
 /// Sibling descriptors.
