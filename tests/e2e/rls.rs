@@ -31,6 +31,13 @@ descriptors:
   - {key: priced, rate_limit: {unit: year, requests_per_unit: 10, count_denied: false}}
   - {key: remote_address, rate_limit: {unit: year, requests_per_unit: 10}}
   - {key: remote_address, value: '2001:db8::9', rate_limit: {unit: year, requests_per_unit: 100}}
+  - {key: path, value: /login, rate_limit: {unit: year, requests_per_unit: 10}}
+  - {key: path, value: '/login?probe*'}
+  - {key: PATH, rate_limit: {unit: month, requests_per_unit: 20}}
+  - {key: PATH, value: /SignIn, rate_limit: {unit: year, requests_per_unit: 100}}
+  - {key: PATH, value: /API/*, share_threshold: true, rate_limit: {unit: year, requests_per_unit: 5}}
+  - {key: PATH, value: /healthz, rate_limit: {unlimited: true}}
+  - {key: PATH, value: /trial, shadow_mode: true, rate_limit: {unit: year, requests_per_unit: 2}}
 ";
 
 /// Starts a node with [`RULES`] and further settings under `rls`.
@@ -124,6 +131,26 @@ async fn ipv6_addresses_share_the_bucket_of_their_network_unless_a_rule_names_on
         let response = node.post("/json", json!({"domain": "web", "descriptors": [descriptor]})).await;
         assert_eq!(response.body["statuses"][0]["limitRemaining"], remaining, "{address}");
     }
+}
+
+#[tokio::test]
+async fn another_spelling_of_a_path_gets_its_rule_only_if_that_is_stricter() {
+    let script = "path=/login -> 200 9
+        path=/Login -> 200 8
+        path=/login?next=/ -> 200 7
+        path=//a/../%6Cogin/ -> 200 6
+        path=/;a/login -> 200 5
+        path=/login?probe -> 200 -
+        path=/logins -> 200 -
+        PATH=/SignIn -> 200 99
+        PATH=/signin?a -> 200 98
+        PATH=/API/a -> 200 4
+        PATH=/api;a/b -> 200 3
+        PATH=/login?a -> 200 19
+        PATH=/healthz -> 200 4294967295
+        PATH=/Healthz -> 200 19
+        PATH=/trial?a -> 200 19";
+    check(&start(""), script).await;
 }
 
 #[tokio::test]

@@ -5,6 +5,7 @@
 
 mod fields;
 mod parse;
+mod paths;
 mod rate;
 mod rules;
 #[cfg(test)]

@@ -130,7 +130,7 @@ impl RuleSet {
             return Ok(Lookup { rule: None, prepared: Some(Cow::Owned(prepared)), bucket });
         }
 
-        let Some(Match { rule: Some(index), bucket, metric }) = domain.find(&entries) else {
+        let Some(Match { rule: Some(index), bucket, metric }) = self.rules.find(domain, &entries) else {
             return Ok(Lookup::default());
         };
         let mut prepared = self.prepared[index].as_ref().map(Cow::Borrowed);

@@ -6,6 +6,7 @@ use serde_json::{Map, Value};
 use smallvec::SmallVec;
 use tollgate_limiter::Grouping;
 
+use super::paths::{is_path_key, spellings};
 use super::rate::Rate;
 use crate::messages::REMOTE_ADDRESS;
 
@@ -27,6 +28,22 @@ impl Rules {
     /// Finds a domain by its name.
     pub(crate) fn domain(&self, name: &str) -> Option<&Domain> {
         self.domains.get(name)
+    }
+
+    /// Finds the rule and the bucket of a descriptor. A path gets the rule of another spelling if that is stricter.
+    pub(crate) fn find(&self, domain: &Domain, entries: &[Entry<'_>]) -> Option<Match> {
+        let mut strictest = domain.find(entries, None);
+        let is_path = |(key, value): &Entry<'_>| is_path_key(key) && value.starts_with(b"/");
+        let Some(place) = entries.iter().position(is_path) else { return strictest };
+
+        let rule = |found: Option<&Match>| Some(&self.all[found?.rule?]);
+        for spelling in spellings(entries[place].1) {
+            let other = domain.find(entries, Some((place, spelling.as_bytes())));
+            if rule(other.as_ref()).is_some_and(|other| other.is_stricter_than(rule(strictest.as_ref()))) {
+                strictest = other;
+            }
+        }
+        strictest
     }
 
     /// Returns the number of domains.
@@ -73,6 +90,16 @@ pub(crate) struct Rule {
     pub(crate) metadata: Map<String, Value>,
 }
 
+impl Rule {
+    /// Returns whether the rule admits fewer hits in the long run than `other`. A shadow rule displaces no enforced one.
+    fn is_stricter_than(&self, other: Option<&Self>) -> bool {
+        let Some(own) = self.rate else { return false };
+        let Some((other, rate)) = other.and_then(|other| Some((other, other.rate?))) else { return true };
+        let scaled = |rate: Rate, by: Rate| i128::from(rate.requests_per_unit) * i128::from(by.unit.length_ns());
+        (self.shadow_mode, scaled(own, rate)) < (other.shadow_mode, scaled(rate, own))
+    }
+}
+
 /// The descriptors of one domain.
 #[derive(Clone, Debug)]
 pub(crate) struct Domain {
@@ -93,19 +120,28 @@ pub(crate) struct Match {
 
 impl Domain {
     /// Finds the rule at exactly the depth of `entries`. A match at one level is final: there is no backtracking.
-    pub(crate) fn find(&self, entries: &[Entry<'_>]) -> Option<Match> {
-        let mut path: SmallVec<&Descriptor, 8> = SmallVec::new();
-        for entry in entries {
-            path.push(path.last().map_or(&self.top, |parent| &parent.children).find(*entry)?);
+    ///
+    /// `respelled` has the place of an entry with a path, and a lowercase spelling to match in its place.
+    fn find(&self, entries: &[Entry<'_>], respelled: Option<(usize, &[u8])>) -> Option<Match> {
+        let mut path: SmallVec<(&Descriptor, Entry<'_>), 8> = SmallVec::new();
+        for (place, &(key, value)) in entries.iter().enumerate() {
+            let level = path.last().map_or(&self.top, |(parent, _)| &parent.children);
+            path.push(match respelled {
+                Some((at, spelling)) if at == place => {
+                    let descriptor = level.find_spelling((key, value), spelling)?;
+                    (descriptor, (key, descriptor.exact_value(key).unwrap_or(spelling)))
+                }
+                _ => (level.find((key, value))?, (key, value)),
+            });
         }
 
-        let leaf = path.last()?;
+        let (leaf, _) = path.last()?;
         let mut found = Match::new(&self.name, Some(leaf.rule?));
-        let shows_value = |descriptor: &&Descriptor| {
+        let shows_value = |descriptor: &Descriptor| {
             (leaf.detailed_metric || descriptor.value_to_metric) && !descriptor.share_threshold
         };
-        let is_detailed = path.iter().any(shows_value);
-        for (descriptor, &(key, value)) in path.iter().zip(entries) {
+        let is_detailed = path.iter().any(|(descriptor, _)| shows_value(descriptor));
+        for &(descriptor, (key, value)) in &path {
             let configured = descriptor.composite.as_bytes();
             if descriptor.share_threshold {
                 found.add_to_bucket(&[b"", configured]);
@@ -200,34 +236,70 @@ impl Descriptor {
 /// Sibling descriptors.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Level {
-    by_composite: BTreeMap<Box<[u8]>, Descriptor>,
-    /// The composite keys that contain `*`, in file order.
-    patterns: Vec<Box<[u8]>>,
+    descriptors: Vec<Descriptor>,
+    as_written: Composites,
+    /// The composite keys of paths, in lowercase.
+    lowercase_paths: Composites,
 }
 
 impl Level {
     pub(super) fn get(&self, composite: &[u8]) -> Option<&Descriptor> {
-        self.by_composite.get(composite)
+        self.as_written.places.get(composite).map(|place| &self.descriptors[*place])
     }
 
     pub(super) fn add(&mut self, descriptor: Descriptor) {
-        let composite: Box<[u8]> = descriptor.composite.as_bytes().into();
-        if composite.contains(&b'*') {
-            self.patterns.push(composite.clone());
+        let (composite, place) = (&descriptor.composite, self.descriptors.len());
+        self.as_written.add(composite.as_bytes(), place);
+        if composite.split_once('_').is_some_and(|(key, _)| is_path_key(key.as_bytes())) {
+            self.lowercase_paths.add(&composite.as_bytes().to_ascii_lowercase(), place);
         }
-        self.by_composite.insert(composite, descriptor);
+        self.descriptors.push(descriptor);
     }
 
     /// Tries the exact value, then the wildcards, then the key alone.
-    fn find(&self, (key, value): Entry<'_>) -> Option<&Descriptor> {
+    fn find(&self, entry: Entry<'_>) -> Option<&Descriptor> {
+        self.as_written.find(entry).map(|place| &self.descriptors[place]).or_else(|| self.get(entry.0))
+    }
+
+    /// Matches a lowercase `spelling` of an entry's path in any case, unless a descriptor names the path or its query as
+    /// written.
+    fn find_spelling(&self, (key, value): Entry<'_>, spelling: &[u8]) -> Option<&Descriptor> {
+        let written = self.find((key, value));
+        if written.is_some_and(|written| written.exact_value(key).is_some() || written.composite.contains('?')) {
+            return None;
+        }
+        let descriptor = &self.descriptors[self.lowercase_paths.find((&key.to_ascii_lowercase(), spelling))?];
+        descriptor.composite.as_bytes().starts_with(key).then_some(descriptor)
+    }
+}
+
+/// An index of descriptors by their composite keys.
+#[derive(Clone, Debug, Default)]
+struct Composites {
+    /// The place of each descriptor in its level.
+    places: BTreeMap<Box<[u8]>, usize>,
+    /// The composite keys that contain `*`, in file order.
+    patterns: Vec<Box<[u8]>>,
+}
+
+impl Composites {
+    fn add(&mut self, composite: &[u8], place: usize) {
+        if composite.contains(&b'*') {
+            self.patterns.push(composite.into());
+        }
+        self.places.entry(composite.into()).or_insert(place);
+    }
+
+    /// Tries the exact value, and then the wildcards.
+    fn find(&self, (key, value): Entry<'_>) -> Option<usize> {
         let mut composite = Name::from(key);
         composite.push(b'_');
         composite.extend_from_slice_copy(value);
 
-        self.get(&composite).or_else(|| {
-            let pattern = self.patterns.iter().find(|pattern| match_wildcards(pattern, &composite).is_some());
-            self.get(pattern.map_or(key, |pattern| pattern))
-        })
+        let place = self.places.get(&*composite).or_else(|| {
+            self.places.get(self.patterns.iter().find(|pattern| match_wildcards(pattern, &composite).is_some())?)
+        });
+        place.copied()
     }
 }
 

@@ -14,7 +14,7 @@ fn parse(descriptors: &str) -> Result<Rules, RulesError> {
 fn find(rules: &Rules, entries: &str) -> Option<Match> {
     let pairs = entries.split(' ').filter_map(|entry| entry.split_once('='));
     let entries: Vec<_> = pairs.map(|(key, value)| (key.as_bytes(), value.as_bytes())).collect();
-    rules.domain("web")?.find(&entries)
+    rules.find(rules.domain("web")?, &entries)
 }
 
 /// Checks the rate that each list of entries matches. 0 stands for no match.
