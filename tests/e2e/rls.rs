@@ -235,6 +235,31 @@ async fn concurrent_reports_are_all_counted() {
     check(&node, "hundred=a:0 -> 200 20\nten=a:-70 -> 200 0\nten=a:0 -> 200 0\nten=a:-1 -> 200 1").await;
 }
 
+#[tokio::test]
+async fn queued_usage_is_offset_by_refunds_and_survives_a_stop() {
+    let node = start("");
+
+    // Each excess takes a write, until the pace delays them. A probe then shows only the hits that fitted.
+    for round in 0.. {
+        let reports: Vec<_> = (0..400).map(|bucket| format!("ten={round}-{bucket}:11")).collect();
+        assert_eq!(node.post("/json", request(&reports.join(" "))).await.status, 429);
+        let probe = node.post("/json", request(&format!("ten={round}-399:0@100"))).await;
+        if probe.body["statuses"][0]["limitRemaining"] == 90 {
+            break;
+        }
+        assert!(round < 20, "the pace delays no write");
+    }
+    let script = "ten=a:15 ten=b:15 ten=c:15 -> 429 over over over
+        ten=a:-3 ten=b:-12 ten=c:-5 -> 200 0 7 0
+        ten=a:0 -> 429 over
+        ten=c:0 -> 200 0";
+    check(&node, script).await;
+
+    let (code, log, home) = node.stop();
+    assert_eq!(code, Some(0), "{log}");
+    check(&home.start(), "ten=a:0@100 ten=b:0@100 ten=c:0@100 -> 200 88 97 90").await;
+}
+
 /// Runs a script while a report that raises the usage of `ten=a` from 10 to 15 is applied, but not committed.
 async fn check_during_commit(script: &str) {
     let rules = tempfile::NamedTempFile::new().expect("a temporary file");

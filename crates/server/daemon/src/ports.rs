@@ -13,6 +13,7 @@ use tollgate_config::{Address, ClientPort, Config};
 use tollgate_http::Api;
 use tollgate_listener::{ConnectionTable, Listener, Port, Protocol, Tls};
 use tollgate_resp::Resp;
+use tollgate_rls::Rls;
 use tollgate_telemetry::Telemetry;
 
 use crate::error::ServeError;
@@ -45,6 +46,8 @@ pub(crate) struct Ports {
     /// The optional ports, from when they are bound until the node has started.
     rls: Option<(Port, LoadedRules)>,
     resp: Option<(Port, Option<Scopes>)>,
+    /// The rate limit service, once its port is open.
+    rls_service: Option<Arc<Rls>>,
     tls: PortCertificates,
     table: Arc<ConnectionTable>,
     telemetry: Arc<Telemetry>,
@@ -77,7 +80,7 @@ impl Ports {
         };
         let table = Arc::new(ConnectionTable::new(config.connections));
         let (listeners, stop) = (TaskTracker::new(), CancellationToken::new());
-        Ok((Self { addresses, rls, resp, tls, table, telemetry, listeners, stop }, listener))
+        Ok((Self { addresses, rls, resp, rls_service: None, tls, table, telemetry, listeners, stop }, listener))
     }
 
     /// Serves a protocol until the ports are closed.
@@ -101,6 +104,7 @@ impl Ports {
         let Some((port, rules)) = self.rls.take() else { return Ok((api, None)) };
         let (service, watch) = rules.start(api_service)?;
         self.serve(listen(port, self.tls.of("rls"))?, Arc::clone(&service) as _);
+        self.rls_service = Some(Arc::clone(&service));
         Ok((api.with_rls(service), Some(watch)))
     }
 
@@ -108,6 +112,13 @@ impl Ports {
     pub(crate) fn close(&self) {
         self.stop.cancel();
         self.listeners.close();
+    }
+
+    /// Records the usage that the rate limit service has accepted, but still queues.
+    pub(crate) async fn flush(&self) {
+        if let Some(service) = &self.rls_service {
+            service.flush().await;
+        }
     }
 
     /// Waits until all ports and their connections are closed.

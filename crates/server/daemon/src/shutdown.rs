@@ -16,6 +16,9 @@ const LAST_TURNS: Duration = Duration::from_secs(2);
 /// Time for writing the last responses, such as the errors of shed requests and cancelled streams.
 const LAST_WRITES: Duration = Duration::from_secs(2);
 
+/// Time for recording the usage that Envoy has reported. It runs in parallel with the other steps.
+const QUEUED_USAGE: Duration = Duration::from_secs(6);
+
 /// Interval between checks of the calls in flight.
 const POLL: Duration = Duration::from_millis(20);
 
@@ -62,10 +65,17 @@ pub(crate) async fn drain(
         }
         workers.await;
     };
-    let ((), has_responses_to_write) = tokio::join!(workers, calls.clone());
+    let ((), has_responses_to_write, _) = tokio::join!(workers, calls.clone(), timeout(QUEUED_USAGE, ports.flush()));
 
-    if has_responses_to_write {
-        timeout(LAST_WRITES, ports.closed()).await.ok();
+    let last_writes = async {
+        if has_responses_to_write {
+            ports.closed().await;
+        }
+        ports.flush().await;
+    };
+    timeout(LAST_WRITES, last_writes).await.ok();
+    if ports.flush().now_or_never().is_none() {
+        tracing::warn!("shutdown grace period expired; dropping usage that Envoy has reported beyond a limit");
     }
     if ports.closed().now_or_never().is_none() {
         tracing::warn!("shutdown grace period expired; aborting requests in flight");

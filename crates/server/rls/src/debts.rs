@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::watch;
-use tokio::time::{Instant, sleep_until};
+use tokio::sync::{Semaphore, watch};
+use tokio::time::{Instant, sleep, timeout_at};
 use tollgate_limiter::{Key, Matched};
 use tollgate_listener::Warning;
 use tollgate_node::{AcquireError, Node};
@@ -25,6 +25,12 @@ const INTERVAL: Duration = Duration::from_millis(10);
 
 /// Unused intervals accumulate for this long.
 const BURST: Duration = Duration::from_secs(10);
+
+/// Maximum number of delayed writes in flight. A flush releases all of them, and must not overload the shards.
+const MAX_DELAYED_WRITES: usize = 256;
+
+/// Interval at which a flush checks whether it is complete.
+const FLUSH_POLL: Duration = Duration::from_millis(10);
 
 /// Hits that exceeded a bucket's capacity.
 #[derive(Clone)]
@@ -61,7 +67,7 @@ impl Debt {
 
 /// A bucket that has a writer.
 struct Pending {
-    /// The hits for the write after the current one.
+    /// The hits that no write has taken yet.
     next: Option<Debt>,
     progress: watch::Receiver<Progress>,
 }
@@ -71,17 +77,38 @@ struct Pending {
 struct Progress {
     /// The writes that have succeeded or failed.
     ended_writes: u64,
-    /// The current write waits for the pace, which can take minutes.
+    /// The writer waits for the pace, which can take minutes. Its hits are back in [`Pending::next`].
     is_delayed: bool,
 }
 
 impl Pending {
-    /// Waits for the hits that are pending now, unless the pace delays them.
-    fn written(&self) -> impl Future<Output = ()> + use<> {
+    /// Waits for the hits that are pending now. Returns `false` early if the pace delays them.
+    fn written(&self) -> impl Future<Output = bool> + use<> {
         let mut progress = self.progress.clone();
         let last_write = progress.borrow().ended_writes + 1 + u64::from(self.next.is_some());
         let is_over = move |progress: &Progress| progress.ended_writes >= last_write || progress.is_delayed;
-        async move { drop(progress.wait_for(is_over).await) }
+        async move { !progress.wait_for(is_over).await.is_ok_and(|progress| progress.ended_writes < last_write) }
+    }
+
+    fn is_delayed(&self) -> bool {
+        self.progress.borrow().is_delayed
+    }
+
+    fn queue(&mut self, debt: Debt) {
+        match &mut self.next {
+            Some(earlier) => earlier.merge(debt, Instant::now()),
+            next @ None => *next = Some(debt),
+        }
+    }
+
+    /// Cancels up to `hits` queued hits, and returns their number.
+    fn cancel(&mut self, hits: u64) -> u64 {
+        let is_usage = |debt: &&mut Debt| !debt.is_tentative && debt.expires > Instant::now();
+        let Some(debt) = self.next.as_mut().filter(is_usage) else { return 0 };
+        let cancelled = hits.min(debt.bucket.cost);
+        debt.bucket.cost -= cancelled;
+        self.next.take_if(|debt| debt.bucket.cost == 0);
+        cancelled
     }
 }
 
@@ -91,23 +118,30 @@ pub(crate) struct Debts {
     pending: Mutex<BTreeMap<Key, Pending>>,
     /// The next write is due [`BURST`] before this time.
     paced_until: Mutex<Instant>,
+    /// The node is stopping, so the pace no longer applies.
+    is_flushing: watch::Sender<bool>,
+    delayed_writes: Semaphore,
     warning: Warning,
 }
 
 impl Debts {
     pub(crate) fn new(node: Arc<Node>) -> Self {
-        Self { node, pending: Mutex::default(), paced_until: Mutex::new(Instant::now()), warning: Warning::default() }
+        Self {
+            node,
+            pending: Mutex::default(),
+            paced_until: Mutex::new(Instant::now()),
+            is_flushing: watch::Sender::new(false),
+            delayed_writes: Semaphore::new(MAX_DELAYED_WRITES),
+            warning: Warning::default(),
+        }
     }
 
-    /// Starts to count a debt. If it is the bucket's only one, returns a future like [`Debts::written`].
-    pub(crate) fn add(self: &Arc<Self>, debt: Debt) -> Option<impl Future<Output = ()> + use<>> {
+    /// Starts to count a debt. If it is the bucket's only one, returns [`Pending::written`].
+    pub(crate) fn add(self: &Arc<Self>, debt: Debt) -> Option<impl Future<Output = bool> + use<>> {
         let mut pending = self.pending.lock();
         let is_full = pending.len() >= MAX_BUCKETS;
         match pending.entry(debt.bucket.bucket.key) {
-            Entry::Occupied(mut entry) => match &mut entry.get_mut().next {
-                Some(earlier) => earlier.merge(debt, Instant::now()),
-                next @ None => *next = Some(debt),
-            },
+            Entry::Occupied(mut entry) => entry.get_mut().queue(debt),
             Entry::Vacant(_) if is_full => self.warn(&"too many buckets wait for a write"),
             Entry::Vacant(entry) => {
                 let (sender, progress) = watch::channel(Progress::default());
@@ -118,17 +152,37 @@ impl Debts {
         None
     }
 
-    /// Waits for the hits that a bucket has now, which takes at most two writes. Returns early if the pace delays one.
-    pub(crate) async fn written(&self, bucket: Key) {
-        let written = self.pending.lock().get(&bucket).map(Pending::written);
-        if let Some(written) = written {
-            written.await;
+    /// Offsets a refund against a bucket's queued hits. Returns the rest, once no earlier write can follow its refund.
+    pub(crate) async fn offset(&self, bucket: Key, mut hits: u64) -> u64 {
+        loop {
+            let written = {
+                let mut pending = self.pending.lock();
+                let Some(pending) = pending.get_mut(&bucket) else { return hits };
+                hits -= pending.cancel(hits);
+                if hits == 0 || pending.is_delayed() {
+                    return hits;
+                }
+                pending.written()
+            };
+
+            // A write that the pace delays returns its hits to the queue.
+            if written.await {
+                return hits;
+            }
+        }
+    }
+
+    /// Ends the pace for good, and waits until no debt is left.
+    pub(crate) async fn flush(&self) {
+        self.is_flushing.send_replace(true);
+        while !self.pending.lock().is_empty() {
+            sleep(FLUSH_POLL).await;
         }
     }
 
     /// Returns whether a bucket has hits that may not be written yet.
     pub(crate) fn is_pending(&self, bucket: Key) -> bool {
-        self.pending.lock().contains_key(&bucket)
+        self.pending.lock().get(&bucket).is_some_and(|pending| pending.next.is_some() || !pending.is_delayed())
     }
 
     /// Logs that hits were not counted.
@@ -155,16 +209,38 @@ impl Debts {
     }
 
     async fn write(&self, debt: Debt, progress: &watch::Sender<Progress>) -> Result<(), AcquireError> {
-        let cost = debt.countable(self.node.buckets().usage(debt.ceiling.clone()).await?);
+        let cost = self.countable(&debt).await?;
         if cost == 0 {
             return Ok(());
         }
-        if let Some(turn) = self.take_turn() {
+        let Some(turn) = self.take_turn() else { return self.overdraw(debt, cost).await };
+
+        // While the hits wait, later ones can join them, and refunds can cancel them.
+        let key = debt.bucket.bucket.key;
+        if let Some(pending) = self.pending.lock().get_mut(&key) {
+            if let Some(later) = pending.next.replace(debt) {
+                pending.queue(later);
+            }
             progress.send_modify(|progress| progress.is_delayed = true);
-            sleep_until(turn).await;
-            progress.send_modify(|progress| progress.is_delayed = false);
         }
-        match debt.expires.checked_duration_since(Instant::now()) {
+        timeout_at(turn, self.is_flushing.subscribe().wait_for(|is_flushing| *is_flushing)).await.ok();
+        let _permit = self.delayed_writes.acquire().await;
+
+        let debt = self.pending.lock().get_mut(&key).and_then(|pending| {
+            progress.send_modify(|progress| progress.is_delayed = false);
+            pending.next.take()
+        });
+        let Some(debt) = debt else { return Ok(()) };
+        let cost = self.countable(&debt).await?;
+        self.overdraw(debt, cost).await
+    }
+
+    async fn countable(&self, debt: &Debt) -> Result<u64, AcquireError> {
+        Ok(debt.countable(self.node.buckets().usage(debt.ceiling.clone()).await?))
+    }
+
+    async fn overdraw(&self, debt: Debt, cost: u64) -> Result<(), AcquireError> {
+        match debt.expires.checked_duration_since(Instant::now()).filter(|_| cost > 0) {
             Some(lifetime) => self.node.buckets().overdraw(&Matched { cost, ..debt.bucket }, lifetime).await,
             None => Ok(()),
         }
@@ -186,11 +262,11 @@ mod tests {
 
     #[test]
     fn a_wait_ends_with_the_write_that_was_pending_or_when_the_pace_delays_it() {
-        for (ended_writes, is_delayed, expected) in [(3, false, false), (4, false, true), (3, true, true)] {
+        for (ended_writes, is_delayed, expected) in [(3, false, None), (4, false, Some(true)), (3, true, Some(false))] {
             let (sender, progress) = watch::channel(Progress { ended_writes: 3, is_delayed: false });
             let written = Pending { next: None, progress }.written();
             sender.send_replace(Progress { ended_writes, is_delayed });
-            assert_eq!(written.now_or_never().is_some(), expected, "{ended_writes} writes, delayed: {is_delayed}");
+            assert_eq!(written.now_or_never(), expected, "{ended_writes} writes, delayed: {is_delayed}");
         }
     }
 }

@@ -120,13 +120,15 @@ impl Decision<'_> {
     async fn refund(&self, claims: &mut Claims<'_>) -> Result<(), RlsError> {
         let refunds: Vec<_> = claims.applying(Action::Refund).collect();
         for claim in refunds.into_iter().filter(|claim| claim.prepared.rate.capacity() > 0) {
-            // A refund stops at a full bucket, so it must follow the hits that it returns. While those are pending,
-            // they would also fail the next check.
+            // A refund stops at a full bucket, so it must not overtake the hits that it returns.
+            let mut hits = claim.bucket.cost();
             if !claim.is_degraded {
-                self.debts.written(claim.bucket.id()).await;
+                hits = self.debts.offset(claim.bucket.id(), hits).await;
             }
-            let status = self.api_service.refund(self.permissions, claim.bucket).await?;
-            claim.status = Some(self.with_window_end(claim, status));
+            if hits > 0 {
+                let status = self.api_service.refund(self.permissions, claim.bucket.with_cost(hits)).await?;
+                claim.status = Some(self.with_window_end(claim, status));
+            }
         }
         Ok(())
     }

@@ -66,6 +66,12 @@ impl Rls {
         self.rules.store(Arc::new(RuleSet::new(&self.api_service, rules, self.options.on_unavailable)));
     }
 
+    /// Records all reported usage that is queued, and any that arrives later, without further delay. Call it only when
+    /// the node stops.
+    pub async fn flush(&self) {
+        self.debts.flush().await;
+    }
+
     /// Decides a `RateLimitRequest` in the protobuf JSON mapping.
     ///
     /// # Errors
