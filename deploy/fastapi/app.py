@@ -5,7 +5,7 @@ from tollgate.fastapi import limit
 from tollgate.web import ClientAddress
 
 app = FastAPI()
-per_client = limit({"rate": 5, "per": "1h", "burst_limit": 5}, identify=ClientAddress())
+per_client = limit("5/hour", identify=ClientAddress())
 
 
 @app.get("/search", dependencies=[Depends(per_client)])
