@@ -176,7 +176,7 @@ fn default_prefix() -> Cow<'static, str> {
     Cow::Borrowed(DEFAULT_PREFIX)
 }
 
-/// Reads an amount. Like the readers in [`integer`], it accepts `1.0` and `1e3`. Every valid amount is exact as a float.
+/// Reads an amount. Like the readers in [`integer`], it accepts `1.0` and `1e3`. A float holds any valid amount.
 fn some_amount<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<i64>, D::Error> {
     let invalid = || de::Error::custom(format!("must be a whole number from -{MAX_AMOUNT} to {MAX_AMOUNT}"));
     let number = f64::deserialize(deserializer).map_err(|_| invalid())?;
