@@ -17,7 +17,7 @@ def test_a_denied_answer_is_false_and_says_when_to_retry(client: Client, endpoin
     assert [bool(answer) for answer in answers] == [True, True, False]
     denied = answers[-1]
     assert [(limit.name, limit.allowed) for limit in denied.limits] == [(endpoint, False)]
-    assert 0 < (denied.retry_after_ms or 0) <= 1_800_000
+    assert 0 < (denied.retry_after_ms or 0) <= 3_600_000
     assert denied.headers["ratelimit-policy"] == f'"{endpoint}";q=2;w=3600'
     assert int(denied.headers["retry-after"]) * 1000 >= (denied.retry_after_ms or 0)
 

@@ -24,7 +24,7 @@ CAPACITY = 10
 PERIOD = 200
 #: Limits by name, which is also their endpoint.
 LIMITS = {
-    "bucket": LimitDocument(rate=CAPACITY, per=f"{PERIOD}s"),
+    "bucket": LimitDocument(algorithm="token_bucket", rate=CAPACITY, per=f"{PERIOD}s"),
     "window": LimitDocument(algorithm="fixed_window", rate=CAPACITY, per=f"{PERIOD}s"),
     "permits": LimitDocument(algorithm="concurrency", burst_limit=CAPACITY, ttl=f"{PERIOD}s"),
     "deny": LimitDocument(rate=CAPACITY, per=f"{PERIOD}s", on_unavailable="deny"),

@@ -47,7 +47,7 @@ def test_a_user_is_limited_by_the_template_of_the_route(serve: Serve, prefix: st
         denied = answers[-1]
         assert denied.headers["content-type"] == "application/problem+json"
         assert denied.headers["ratelimit"].startswith(f'"{prefix}";r=0;t=')
-        assert 0 < int(denied.headers["retry-after"]) <= 1800
+        assert 0 < int(denied.headers["retry-after"]) <= 3600
         assert denied.json()["status"] == 429
         assert denied.json()["violated-policies"] == [prefix]
 
