@@ -42,6 +42,7 @@ export function tollgateStore(options: TollgateStoreOptions): new (options: obje
     name: options.name,
     client: options.client ?? new Client(),
     failures: new Failures(options),
+    unrouted: 0,
   };
 
   return class extends Store {
@@ -55,6 +56,8 @@ interface Application {
   name: string;
   client: Client;
   failures: Failures;
+  /** The limiters so far that belong to no route. Only their order identifies them across processes. */
+  unrouted: number;
 }
 
 class Store implements FastifyStore {
@@ -66,9 +69,8 @@ class Store implements FastifyStore {
   ) {
     // A constant window is checked at startup. The plugin itself replaces an invalid `max`.
     if (typeof limiter.timeWindow === "number") lifetimeMs(limiter.timeWindow);
-    // The plugin's own limiter has no route. All calls of `rateLimit()` have an empty one, and share it as on Redis.
-    const { routeInfo } = limiter;
-    const place = routeInfo && [routeInfo.method, routeInfo.url, routeInfo.constraints];
+    const { method, url, constraints } = limiter.routeInfo ?? {};
+    const place = url === undefined ? application.unrouted++ : [method, url, constraints];
     this.counter = new Counter(application.client, "fastify-rate-limit", [application.name, place]);
   }
 

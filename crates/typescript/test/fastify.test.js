@@ -75,6 +75,9 @@ scenario(
 scenario("groupId", { max: 1 }, ["/a", "/b", "/a", "/b"], [200, 200, 429, 429], (app) =>
   app.get("/a", own({ groupId: "g" }), ok).get("/b", own({ groupId: "g" }), ok),
 );
+scenario("limiters without a route", { global: false }, ["/a", "/b", "/a"], [200, 200, 429], (app) => {
+  for (const path of ["/a", "/b"]) app.get(path, { preHandler: app.rateLimit({ max: 1 }) }, ok);
+});
 scenario(
   "createRateLimit reads and refunds",
   { global: false },
@@ -124,26 +127,6 @@ for (const [place, path] of Object.entries({ plugin: "/", route: "/own", "rateLi
       }),
   );
 }
-
-onBothStores("reordering rateLimit() calls keeps their counts", [200, 429, 200], async (store) => {
-  const deploy = async (order, paths) => {
-    const routes = (app) => {
-      for (const path of order) {
-        const preHandler = app.rateLimit({ max: 1, keyGenerator: ({ ip }) => `${path} ${ip}` });
-        app.get(path, { preHandler }, ok);
-      }
-    };
-    return (await observe({ ...store(), global: false }, routes, paths)).map(({ status }) => status);
-  };
-  return [...(await deploy(["/a", "/b"], ["/a"])), ...(await deploy(["/new", "/b", "/a"], ["/a", "/b"]))];
-});
-
-onBothStores("rateLimit() calls share a key's count, apart from the plugin's", [200, 200, 429], async (store) => {
-  const routes = (app) => {
-    for (const path of ["/a", "/b"]) app.get(path, { ...own(false), preHandler: app.rateLimit({ max: 1 }) }, ok);
-  };
-  return (await observe({ ...store(), max: 1 }, routes, ["/", "/a", "/b"])).map(({ status }) => status);
-});
 
 /** Sends bursts of hits under `exponentialBackoff`, and returns the hours left after each burst. */
 async function backoffs(options, bursts) {
