@@ -87,7 +87,7 @@ pub(super) enum Prepared {
     Wait,
     /// The bucket cannot move yet.
     Deny(BucketStatus),
-    /// The request takes no units. This is a copy of the bucket's usage, rescaled to the request's limit.
+    /// The request takes no units, or cannot be admitted. This is a copy of the bucket's usage, rescaled to the request's limit.
     ReadOnly(LimitUsage),
 }
 
@@ -146,6 +146,14 @@ impl Leader {
         let from = BucketId::new(location.limit, bucket.key);
         if input.cost == 0 {
             return Prepared::ReadOnly(self.carried(state, now, from, (granted, bucket.key)));
+        }
+
+        // A conversion counts all usage as spent now, so denied requests that alternate would keep a bucket empty.
+        if state.algorithm(from.limit).is_some_and(|old| old.needs_conversion_to(&algorithm)) {
+            let carried = self.carried(state, now, from, (granted, bucket.key));
+            if carried.units(bucket.key, now).saturating_add(input.cost) > algorithm.capacity() {
+                return Prepared::ReadOnly(carried);
+            }
         }
 
         // Moving the bucket would discard the grant that an earlier request waits for, and could starve that request.

@@ -186,6 +186,18 @@ impl LimitUsage {
         }
     }
 
+    /// Returns the bucket's units in memory that count now, rounded up.
+    pub(super) fn units(&self, key: Key, now: ShardTime) -> u64 {
+        let units = match self {
+            Self::Paced(algorithm, arrivals, _) => algorithm
+                .pace()
+                .and_then(|pace| Some(pace.units_rounded_up(arrivals.get(pace, key)? - pace.ticks(now)))),
+            Self::Windowed(_, usages) => usages.unexpired(key, now).map(|used| used.units()),
+            Self::Permits => None,
+        };
+        units.unwrap_or(0)
+    }
+
     /// Copies a bucket's usage into `to`, rescaled as if the limit changed at `now`. Returns `false` if the bucket is
     /// full.
     pub(super) fn carry(&self, granted: &LimitState, key: Key, (to, to_key): (&mut Self, Key), now: ShardTime) -> bool {

@@ -4,42 +4,52 @@ use crate::gcra::{Rounding, Ticks};
 use crate::refunds::Refunds;
 use crate::state::{Change, LimitState};
 use crate::window::WindowRule;
-use crate::{Pace, Receipt, ShardTime, SpentAt};
+use crate::{Algorithm, Pace, Receipt, ShardTime, SpentAt};
 
 /// An upper bound on the end of any valid receipt, low enough that additions cannot overflow.
 const MAX_TICKS: Ticks = Ticks::MAX / 4;
 
-/// Returns the receipt for those of its units that certainly counted when the limit was converted to another kind of
-/// algorithm. Returns it unchanged if the next change was no conversion, and `None` if nothing is left of it.
+/// Returns the receipt for those of its units that certainly counted at the limit's last conversion to another kind of
+/// algorithm. Returns it unchanged if there has been none since, and `None` if nothing is left of it.
 pub(super) fn converted(granted: &LimitState, receipt: &Receipt) -> Option<Receipt> {
-    let Some((generation, Change { at, from })) = granted.changes_since(receipt.generation)?.next() else {
-        return Some(*receipt);
-    };
-    let next = granted.algorithm_of(generation + 1)?;
-    if !from.needs_conversion_to(&next) {
-        return Some(*receipt);
+    let (mut converted, mut carried) = (Some(*receipt), Some(*receipt));
+    for (generation, change) in granted.changes_since(receipt.generation)? {
+        let next = granted.algorithm_of(generation + 1)?;
+        carried = carried.and_then(|receipt| carried_over(&receipt, change, &next));
+        if change.from.needs_conversion_to(&next) {
+            converted = carried;
+        }
     }
+    converted
+}
 
-    let (units, spent) = match receipt.spent {
+/// Returns the receipt for those of its units that certainly counted at the change that ended its generation.
+fn carried_over(receipt: &Receipt, Change { at, from }: Change, next: &Algorithm) -> Option<Receipt> {
+    let (generation, window) = (receipt.generation + 1, WindowRule::of(next));
+    let units = match receipt.spent {
         SpentAt::Interval { .. } => {
+            // Only a window rounds the bucket's usage up.
             let pace = from.pace()?;
-            let counting = pace.units_rounded_up(pace.ticks(receipt.taken) + pace.span(receipt.units) - pace.ticks(at));
-            (
-                counting.min(receipt.units),
-                SpentAt::Slice { start: WindowRule::of(&next)?.slice(at).start, last_use: at },
-            )
+            let span = pace.ticks(receipt.taken) + pace.span(receipt.units) - pace.ticks(at);
+            receipt.units.min(if window.is_some() { pace.units_rounded_up(span) } else { pace.units(span) })
         }
         SpentAt::Slice { start, last_use } => {
-            // A reset voids receipts only for as long as a burst takes to refill.
-            let (rule, pace) = (WindowRule::of(&from)?, next.pace()?);
-            let counts = rule.counts_until(last_use, rule.slice(start).end) > at;
-            let units = if counts { receipt.units.min(pace.burst()) } else { 0 };
-            (units, SpentAt::Interval { end: pace.ticks(at) + pace.span(units) })
+            let old = WindowRule::of(&from)?;
+            if window.is_some_and(|new| old.has_same_slices(new)) {
+                return Some(Receipt { generation, ..*receipt });
+            }
+            if old.counts_until(last_use, old.slice(start).end) > at { receipt.units } else { 0 }
         }
-        SpentAt::Permit(_) | SpentAt::Claim(_) | SpentAt::Nothing => return None,
+        SpentAt::Permit(_) | SpentAt::Claim(_) | SpentAt::Nothing => 0,
     };
-    let receipt = Receipt { generation: generation + 1, taken: at, units, spent, ..*receipt };
-    converted(granted, &receipt).filter(|_| units > 0)
+
+    // A reset voids the receipts of a paced limit only for as long as a burst takes to refill.
+    let units = next.pace().map_or(units, |pace| units.min(pace.burst()));
+    let spent = match next.pace() {
+        Some(pace) => SpentAt::Interval { end: pace.ticks(at) + pace.span(units) },
+        None => SpentAt::Slice { start: window?.slice(at).start, last_use: at },
+    };
+    (units > 0).then_some(Receipt { generation, taken: at, units, spent, ..*receipt })
 }
 
 /// Rescales the end of a receipt's interval through each limit change to the current generation. Returns `None` if the

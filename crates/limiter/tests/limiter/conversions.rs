@@ -1,7 +1,9 @@
 //! Tests that usage carries over between token buckets and windows.
 
 use proptest::prelude::*;
-use tollgate_limiter::{AcquireInput, Algorithm, Calendar, CalendarUnit, Decision, Key, Pace, Quota};
+use tollgate_limiter::{
+    AcquireInput, Algorithm, BucketId, Calendar, CalendarUnit, Decision, Key, LimitId, Pace, Quota,
+};
 
 use crate::allowances::{busy, limits, remaining};
 use crate::cluster::key;
@@ -101,6 +103,7 @@ fn a_receipt_refunds_the_units_that_counted_at_the_conversion() {
         (&[bucket, sliding][..], SECOND, 6),
         (&[sliding, bucket], SECOND, 6),
         (&[bucket, sliding, bucket], SECOND, 6),
+        (&[sliding, windows(10)[1], bucket], SECOND, 6),
         (&[bucket, sliding], DAY / 2, 1),
         (&[sliding, bucket], DAY / 2, 6),
         (&[sliding, bucket], DAY + SECOND, 0),
@@ -110,9 +113,30 @@ fn a_receipt_refunds_the_units_that_counted_at_the_conversion() {
             panic!("a full bucket admits six units")
         };
         shard.now = at(converted_at);
-        algorithms[1..].iter().for_each(|algorithm| assert_eq!(shard.convert(*algorithm), 1));
+        for pair in algorithms.windows(2) {
+            if pair[0].needs_conversion_to(&pair[1]) {
+                shard.convert(pair[1]);
+            } else {
+                shard.set_limit(LimitId(0), pair[1]);
+            }
+        }
         assert!(shard.acquire(key(1), 3).is_ok());
         assert_eq!(shard.leader.give_back(&shard.state, shard.now, &receipt, 6), expected, "{algorithms:?}");
         assert_eq!(shard.peek(key(1)).remaining, 7, "{algorithms:?} at {converted_at}");
     }
+}
+
+#[test]
+fn an_inline_bucket_refills_although_denied_requests_alternate_between_the_algorithms() {
+    let (mut shard, mut admitted) = (Shard::of(paced(1, SECOND), at(SECOND)), [0; 3]);
+    for (minute, algorithm) in (0..3 * 1_440).zip([paced(10, DAY), windows(10)[0]].into_iter().cycle()) {
+        shard.now = at(SECOND + minute * 60 * SECOND);
+        let bucket = BucketId::new(LimitId::inline(&algorithm), key(1));
+        let (decision, _) = shard.decide(AcquireInput { bucket, inline: Some(algorithm), ..one_unit(key(1)) });
+        admitted[minute as usize / 1_440] += u64::from(matches!(decision, Decision::Admitted(..)));
+    }
+    assert!(
+        admitted[0] >= 10 && admitted[1] + admitted[2] >= 10 && admitted.iter().all(|day| *day <= 20),
+        "{admitted:?}"
+    );
 }
