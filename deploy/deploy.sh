@@ -125,6 +125,7 @@ use_token() {
 
 # The trial's first token is in a volume.
 copy_trial_token() {
+    if [ -s "$secrets/trial.token" ]; then return; fi
     (umask 077 && mkdir -p "$secrets" && compose run --rm -T keys cat /keys/admin.token >"$secrets/trial.token")
 }
 

@@ -353,7 +353,7 @@ async fn start_node(
     let review = StartupReview { config: config.clone(), state: config_state.clone() };
     let (cluster_name, config_outline) = (config_state.cluster_name.clone(), config_state.outline.clone());
     let startup = Startup { review: Some(Arc::new(review)), cluster_name, config_outline, ..peering::startup(config) };
-    let causes = startup.cause.subscribe();
+    let (causes, clock) = (startup.cause.subscribe(), Arc::clone(&environment.clock));
     let starting = async {
         let Environment { storage, entropy, .. } = &environment;
         let peering = peering::meet(config, stored.as_ref(), storage, &**entropy, &startup).await?;
@@ -388,16 +388,22 @@ async fn start_node(
             scripts: config.scripts.then(|| Arc::new(tollgate_scripts::Interpreter) as _),
         };
 
-        let clock = Arc::clone(&environment.clock);
         let node = Node::start(options, environment, link).await?;
         transport.set_standing(peering::standing(&node));
         stop_if_misled(config, config_state, &node).await?;
-        if needs_first_token(config, addresses) {
-            first_token::establish(config, &node, &startup, &*clock).await.map_err(ServeError::FirstToken)?;
-        }
         Ok::<_, ServeError>((node, Peers { transport, callers: Arc::new(callers), advertised }))
     };
-    unless_stopped(starting, causes, console(config), api, signals).await.transpose()
+    let started = unless_stopped(starting, causes.clone(), console(config), api, signals).await.transpose()?;
+    let Some((node, _)) = started.as_ref().filter(|_| needs_first_token(config, addresses)) else { return Ok(started) };
+
+    let establishing = first_token::establish(config, node, &startup, &*clock);
+    let established = unless_stopped(establishing, causes, console(config), api, signals).await;
+    if !matches!(established, Some(Ok(()))) {
+        // The node may lead shards already.
+        node.drain().await;
+        node.stop().await;
+    }
+    Ok(established.transpose().map_err(ServeError::FirstToken)?.and(started))
 }
 
 /// Awaits a start, which can take long. Meanwhile, it reports what the node waits for, and handles signals.
