@@ -109,8 +109,9 @@ limits:
             ["api", "login", "site", "zip"].into_iter().filter(|name| response.contains(&format!("\"{name}\";")));
         assert_eq!((&response[9..12], &*applied.collect::<Vec<_>>().join(" ")), ("200", expected), "{uri}");
     }
-    let statuses = ["/once;a", "/once;b", "/api;a/b;c.zip"].map(|uri| status(&node, &forwarded("", uri)));
-    assert_eq!(statuses, [200, 429, 400]);
+    let statuses =
+        ["/once;a", "/once;b", "/api;a/b;c.zip", "/a/..;/login"].map(|uri| status(&node, &forwarded("", uri)));
+    assert_eq!(statuses, [200, 429, 400, 400]);
 }
 
 #[test]

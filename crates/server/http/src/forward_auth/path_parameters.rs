@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use tollgate_limiter::Limits;
+use tollgate_limiter::{Limit, Limits};
 use tollgate_node::Request;
 
 use crate::forward_auth::subrequest::Ambiguous;
@@ -24,13 +24,18 @@ pub(super) fn stricter<'a>(
         limits.select(request.prefix, request.costs, label, |selected| applying.push(Arc::clone(selected.limit())));
         applying
     };
-    let of_written = applying(&written);
+    let (of_written, of_stripped) = (applying(&written), applying(&stripped));
+    let has = |limits: &[Arc<Limit>], limit: &Limit| limits.iter().any(|other| other.name == limit.name);
 
     // A limit that matches but is replaced counts as kept. Otherwise, `/login;jsessionid=1` would be ambiguous if a
-    // limit on `/login` replaced that of the whole site.
-    if of_written.iter().all(|limit| limit.matches(stripped.prefix, |name| stripped.label(name))) {
+    // limit on `/login` replaced that of the whole site. With `..;`, however, a visitor could choose the replacement.
+    let leaves_its_folder = written.label("path").is_some_and(|path| path.contains("/..;"));
+    let is_kept = |limit: &Arc<Limit>| {
+        has(&of_stripped, limit) || !leaves_its_folder && limit.matches(stripped.prefix, |name| stripped.label(name))
+    };
+    if of_written.iter().all(is_kept) {
         Ok(stripped)
-    } else if applying(&stripped).iter().all(|limit| of_written.iter().any(|other| other.name == limit.name)) {
+    } else if of_stripped.iter().all(|limit| has(&of_written, limit)) {
         Ok(written)
     } else {
         Err(Ambiguous)
