@@ -210,7 +210,7 @@ impl Restore<'_> {
             let is_equal = present.map(|(_, present)| document_from_limit(present) == document_from_limit(limit));
             self.writes(format!("limit {}", limit.name), is_equal)
         });
-        self.api_service.node().limit_admin().put_all(&limits).await.map_err(|error| change_problem(&error))?;
+        self.api_service.node().limit_admin().put_all(&limits, None).await.map_err(|error| change_problem(&error))?;
         self.api_service.telemetry().know(&self.api_service.node().limits());
         Ok(())
     }

@@ -40,10 +40,10 @@ impl LimitAdmin<'_> {
     /// Puts the limits in order, as one change if they [fit into one](Node::in_changes).
     ///
     /// # Errors
-    /// As [`LimitAdmin::put`].
-    pub async fn put_all(self, limits: &[Limit]) -> Result<(), ChangeError> {
+    /// As [`LimitAdmin::put_if`].
+    pub async fn put_all(self, limits: &[Limit], condition: Option<Unchanged>) -> Result<(), ChangeError> {
         for part in self.node.in_changes(limits) {
-            self.node.changes.change(Change::PutLimits(part.to_vec())).await?;
+            self.node.changes.change_if(Change::PutLimits(part.to_vec()), condition.clone()).await?;
         }
         Ok(())
     }

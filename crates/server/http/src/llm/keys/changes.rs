@@ -261,10 +261,8 @@ async fn revoke_token(api_service: &ApiService, id: String) -> Result<(), Proble
 }
 
 async fn put_limits(api_service: &ApiService, fence: &Fence, limits: Vec<Limit>) -> Result<(), ChangeError> {
-    for limit in limits {
-        fence.put(limit.clone()).await?;
-        api_service.telemetry().know_one(&limit);
-    }
+    fence.put(&limits).await?;
+    limits.iter().for_each(|limit| api_service.telemetry().know_one(limit));
     Ok(())
 }
 

@@ -100,9 +100,9 @@ impl Drop for KeyLock {
 }
 
 impl Fence {
-    /// Creates or replaces a limit. Fails with [`ChangeError::Superseded`] if the lock was taken over.
-    pub(super) async fn put(&self, limit: Limit) -> Result<(), ChangeError> {
-        self.node.limit_admin().put_if(limit, Some(self.condition())).await.map(drop)
+    /// Creates or replaces limits together. Fails with [`ChangeError::Superseded`] if the lock was taken over.
+    pub(super) async fn put(&self, limits: &[Limit]) -> Result<(), ChangeError> {
+        self.node.limit_admin().put_all(limits, Some(self.condition())).await
     }
 
     /// Deletes a limit if it exists. Fails with [`ChangeError::Superseded`] if the lock was taken over.
