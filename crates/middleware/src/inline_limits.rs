@@ -133,7 +133,10 @@ fn default_name(limit: &Limit) -> String {
         Algorithm::Concurrency { ttl_ns, .. } => (ttl_ns, limit.algorithm),
     };
     let (unit_ns, unit) = PERIOD_UNITS.into_iter().find(|(unit_ns, _)| period_ns % unit_ns == 0).unwrap_or((1, "ns"));
-    let name = format!("{}.{}{unit}", plain.kind(), period_ns / unit_ns);
+
+    // A burst turns the default window into a token bucket, which must keep its name.
+    let kind = if limit.key_kind() == "token_bucket" { "rate" } else { plain.kind() };
+    let name = format!("{kind}.{}{unit}", period_ns / unit_ns);
 
     let mut plain = Limit::new(limit.name.clone(), plain);
     if plain.algorithm.is_of_permits() {
@@ -190,14 +193,15 @@ mod tests {
             default_name(&inline_limit_from_document(&document).expect(fields))
         };
         for (algorithm, fields, expected) in [
-            ("token_bucket", r#""requests_per_minute":5"#, "token_bucket.1m"),
-            ("token_bucket", r#""rate":120,"per":"60s","burst_limit":7"#, "token_bucket.1m"),
-            ("token_bucket", r#""rate":0,"per":"1m""#, "token_bucket.1m"),
+            ("token_bucket", r#""requests_per_minute":5"#, "rate.1m"),
+            ("token_bucket", r#""rate":120,"per":"60s","burst_limit":7"#, "rate.1m"),
+            ("token_bucket", r#""rate":0,"per":"1m""#, "rate.1m"),
             ("sliding_window", r#""rate":5,"per":"90m""#, "sliding_window.90m"),
             ("concurrency", r#""burst_limit":4,"ttl":"30s""#, "concurrency.30s"),
         ] {
             assert_eq!(name(algorithm, fields), expected, "{fields}");
         }
+        assert_eq!(default_name(&inline_limit_from_document(&per_minute(5)).expect("a valid limit")), "rate.1m");
 
         let options = ["", r#","shadow":true"#, r#","by":["a"]"#, r#","by":["b"]"#, r#","match":{"endpoint":"*"}"#];
         let names = |rate| options.map(|option| name("fixed_window", &format!(r#""rate":{rate},"per":"1d"{option}"#)));

@@ -108,7 +108,7 @@ impl RateLimitLayer {
     ///
     /// Up to 16 limits for the same `requests` apply together. A limit replaces an earlier one that has the same name
     /// or differs only in rate and burst. Callers keep their usage when you change a rate, a burst or the order of the
-    /// limits. A limit without a name is named by its algorithm and period, as in `sliding_window.1m`.
+    /// limits. A limit without a name is named by its period and any algorithm, as in `rate.1m`.
     ///
     /// # Errors
     /// Returns the first field that is missing, out of range, or in conflict with another.
