@@ -31,6 +31,7 @@ test("a new rate keeps only a burst that the user chose", async ({ page, node })
     await input(page, "Algorithm").selectOption("token_bucket");
     await input(page, "Rate").fill("100");
     await submit(page);
+    if ("algorithm" in limit) await press(page, "Save and reset");
     await saved(page);
     expect(await node.get("/v1/limits/eve")).toMatchObject({ requests_per_minute: 100, burst_limit });
   }

@@ -29,7 +29,7 @@ async function save(page, name) {
 
 test("the form creates a limit with a network, a route, exceptions and a replacement", async ({ page, node }) => {
   await page.goto(`${node.url}/console/limit`);
-  await expect(input(page, "Algorithm")).toHaveAccessibleDescription(/hard quota, choose Sliding window/);
+  await expect(input(page, "Algorithm")).toHaveAccessibleDescription(/sliding window for a period of a minute/);
   await input(page, "Name").fill("partner");
   await input(page, "Condition name 1").fill("endpoint");
   await input(page, "Condition value 1").fill("/users/{id:[0-9]{1,9}}, /search");
@@ -48,7 +48,7 @@ test("the form creates a limit with a network, a route, exceptions and a replace
   await expect(input(page, "Replaces")).toHaveAttribute("aria-invalid", "true");
   await input(page, "Replaces").fill("base");
   await page.reload();
-  await expect(page.getByText("3 requests per 15 days in total, in bursts of up to 3.")).toBeVisible();
+  await expect(page.getByText("3 requests per 15 days in total.")).toBeVisible();
   await expectAccessible(page);
   await screenshots(page, "limit-exceptions");
   await save(page, "Create limit");
@@ -67,9 +67,7 @@ test("the form creates a limit with a network, a route, exceptions and a replace
   await fact(page, "Replaces").getByRole("link", { name: "base" }).click();
   await expect(fact(page, "Replaced by").getByRole("link")).toHaveText(["partner"]);
   await page.goto(`${node.url}/console/limits?q=user%3Dprobe`);
-  await expect(rows(page, "Limits")).toHaveText([
-    /partner.*in bursts of up to 3.*except ip=.*user=probe.*replaces base/,
-  ]);
+  await expect(rows(page, "Limits")).toHaveText([/partner.*3 requests.*except ip=.*user=probe.*replaces base/]);
   await screenshots(page, "limits-scope");
 });
 
@@ -132,7 +130,7 @@ test("the text editor accepts the short forms, and a secret in an exception stay
   const limit = { name: "short", rate: "100/min", by: "user", replaces: "base", except: { api_key: "hunter2" } };
   await input(page, "Definition").fill(JSON.stringify(limit));
   await press(page, "Apply");
-  await expect(page.getByText("100 requests per minute for each user, in bursts of up to 100.")).toBeVisible();
+  await expect(page.getByText("100 requests per minute for each user.")).toBeVisible();
   await expect(input(page, "Exception 1 condition value 1")).toHaveValue("hunter2");
   expect(page.url()).not.toContain("hunter2");
   await save(page, "Create limit");
@@ -221,7 +219,8 @@ test("the pages of spend and keys name the burst of a token bucket", async ({ pa
   await expect(page.getByRole("row", { name: /drip/ })).toContainText(/\$5 a day ?in bursts of up to \$2/);
 
   await signIn(page, node, await node.secure());
-  await node.cli("keys", "create", "--team", "bot", "--rpm", "300");
+  await node.cli("keys", "create", "--team", "bot", "--name", "bot", "--rpm", "300");
+  await node.call("PUT", "/v1/limits/key.bot.rpm", { algorithm: "token_bucket" });
   await page.goto(`${node.url}/console/keys`);
   await expect(page.getByRole("row", { name: /bot/ })).toContainText("in bursts of up to 300");
 });

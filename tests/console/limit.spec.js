@@ -43,7 +43,7 @@ test("creating a limit places errors at their field and never overwrites", async
 
   await input(page, "Name").fill("fresh");
   await page.reload();
-  await expect(page.getByText("7 requests per hour in total, in bursts of up to 7.")).toBeVisible();
+  await expect(page.getByText("7 requests per hour in total.")).toBeVisible();
   await press(page, "Create limit");
   await expect(page.getByRole("heading", { name: "fresh" })).toBeVisible();
   expect(await node.get("/v1/limits/fresh")).toMatchObject({ match: { endpoint: ["a", "b/*"] }, rate: 7, per: "1h" });
@@ -51,7 +51,7 @@ test("creating a limit places errors at their field and never overwrites", async
   await page.getByRole("link", { name: "Edit" }).click();
   await input(page, "Rate").fill("3");
   await save(page);
-  expect(await node.get("/v1/limits/fresh")).toMatchObject({ rate: 3, burst_limit: 3 });
+  expect(await node.get("/v1/limits/fresh")).toMatchObject({ rate: 3, algorithm: "sliding_window" });
 });
 
 test("saving an untouched form, or running its command, changes nothing", async ({ page, node }) => {
@@ -76,7 +76,7 @@ test("saving an untouched form, or running its command, changes nothing", async 
   }
 });
 
-test("the text editor can remove a limit's whole scope", async ({ page, node }) => {
+test("the text editor can remove a limit's whole scope, after a question about its usage", async ({ page, node }) => {
   await page.goto(`${node.url}/console/limit?name=search&edit=1`);
   await expect(page.getByText("The configuration file defines this limit")).toBeVisible();
   await press(page, "Edit as JSON");
@@ -88,8 +88,12 @@ test("the text editor can remove a limit's whole scope", async ({ page, node }) 
   await input(page, "Definition").fill('{"name": "search", "requests_per_minute": 3}');
   await press(page, "Apply");
   await expect(page.getByText(/resets all usage.*applies to every request/)).toBeVisible();
-  const command = await page.locator(".command code").innerText();
-  await save(page);
+  await press(page, "Save changes");
+  await expect(page.getByRole("dialog")).toContainText("a change from user to no label resets the usage of search");
+  expect((await node.get("/v1/limits/search")).by).toEqual(["user"]);
+  const command = await page.locator("dialog .command code").innerText();
+  await press(page, "Save and reset");
+  await expect(page.getByRole("heading", { name: "Top keys" })).toBeVisible();
   const saved = await node.get("/v1/limits/search");
   expect([saved.match, saved.by, saved.requests_per_minute]).toEqual([undefined, undefined, 3]);
 

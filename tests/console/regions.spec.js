@@ -15,7 +15,7 @@ test("every region's usage is shown, and a reset refills one region", async ({ p
   for (const node of [us, unnamed]) await expect.poll(() => spend(node)).toBe(429);
 
   await page.goto(`${eu.url}/console/limit?name=weekly`);
-  await expect(page.getByText("10 tokens per week in each region, in bursts of up to 10.")).toBeVisible();
+  await expect(page.getByText("10 tokens per week in each region.")).toBeVisible();
 
   await page.goto(`${eu.url}/console/spend`);
   await expect(rows(page, "Budgets", "Region eu")).toContainText("Unused");
