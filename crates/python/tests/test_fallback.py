@@ -91,7 +91,8 @@ def test_idle_usage_is_evicted_and_an_active_denial_is_not(monkeypatch: pytest.M
     [
         ({"rate": 12}, 2),
         ({"per": 1000, "algorithm": None, "burst_limit": 10, "shadow": False}, 0),
-        ({"algorithm": None}, 10),
+        ({"algorithm": None}, 0),
+        ({"algorithm": "sliding_window"}, 10),
         ({"per": "1d"}, 10),
         ({"name": "other"}, 10),
         ({"algorithm": "fixed_window"}, 10),

@@ -168,3 +168,11 @@ def steps_per_decision(size: int) -> int:
 
 def test_the_work_of_a_decision_does_not_grow_with_the_tables() -> None:
     assert steps_per_decision(2000) < 2 * steps_per_decision(5)
+
+
+@pytest.mark.parametrize(("bursts", "admitted"), [((None, 4), [0, 1, 1]), ((4, None), [0, 0, 0])])
+def test_an_inline_limit_keeps_its_usage_with_and_without_a_burst(bursts: Any, admitted: list[int]) -> None:
+    local = LocalLimits()
+    before, after = ({"endpoint": "a", "limit": LimitDocument(rate=4, per="4m", burst_limit=each)} for each in bursts)
+    assert all(local.acquire(before, 0) for _ in range(4))
+    assert [sum(bool(local.acquire(after, now)) for _ in range(4)) for now in (1, 62, 122)] == admitted

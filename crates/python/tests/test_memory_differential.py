@@ -194,6 +194,7 @@ def test_the_same_spellings_share_a_bucket(pair: Pair, endpoint: str) -> None:
         *({"unit": "requests"}, {"by": ["user"]}, {"match": {}}, {"max_debt": 0}, {"on_unavailable": "deny"}),
         *({"on_unavailable": "error"}, {"on_unavailable": "local"}),
         *({"match": {"endpoint": "*"}}, {"match": {"endpoint": ["*"]}}, {"burst_limit": 50}),
+        *({}, {"algorithm": "sliding_window"}, {"algorithm": "token_bucket"}, {}),
     ]
     for change in changes:
         limit = dataclasses.replace(LimitDocument(rate=20, per="100d"), **change)
@@ -326,16 +327,51 @@ def test_the_same_limits_apply_in_memory_and_in_the_fallback(
     "stored",
     [
         {"rate": "9/s"},
+        {"rate": "9/s", "burst_limit": 3},
+        {"rate": "9/hour", "algorithm": "token_bucket"},
         {"rate": "9/hour", "unit": "tokens", "shadow": True, "ttl": "2h"},
         {"rate": "9/hour", "burst_limit": 3},
         {"rate": "9/day", "algorithm": "fixed_window", "calendar": "utc"},
     ],
 )
 def test_an_edit_keeps_the_same_fields(pair: Pair, endpoint: str, stored: dict[str, Any]) -> None:
-    edits: list[dict[str, Any]] = [{}, {"burst_limit": 5}, {"algorithm": "sliding_window"}]
+    edits: list[dict[str, Any]] = [{}, {"burst_limit": 5}, {"algorithm": "sliding_window"}, {"rate": "0/day"}]
     for edit in edits:
         pair.send(calls.put_limit(endpoint, prefix=endpoint, **stored))
-        pair.send(calls.put_limit(endpoint, rate="20/day", **edit))
+        pair.send(calls.put_limit(endpoint, **{"rate": "20/day", **edit}))
+
+
+WINDOW: dict[str, Any] = {"rate": 20, "per": "1000d"}
+BUCKET: dict[str, Any] = {**WINDOW, "burst_limit": 20}
+
+
+@pytest.mark.parametrize("is_inline", [False, True])
+@pytest.mark.parametrize(
+    "versions", [[WINDOW, BUCKET], [BUCKET, WINDOW], [BUCKET, WINDOW, BUCKET], [BUCKET, {**WINDOW, "rate": 0}, WINDOW]]
+)
+def test_a_conversion_keeps_the_same_usage_and_refunds(
+    pair: Pair, endpoint: str, versions: list[dict[str, Any]], is_inline: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # A node counts converted usage until the end of its slice of the window, which is up to 3% longer.
+    monkeypatch.setitem(globals(), "IGNORED", {*IGNORED, "reset_after_ms", "ratelimit"})
+    reservations = []
+    for fields in versions:
+        if not is_inline:
+            pair.send(calls.put_limit(endpoint, match={"endpoint": endpoint}, **fields))
+        limit = LimitDocument(**fields) if is_inline else None
+        pair.send(calls.acquire(endpoint, limit=limit))
+        for cost in (2, 3):
+            answers = pair.send(calls.reserve(endpoint, cost=cost, limit=limit))
+            reservations += [[answer["reservation"] for answer in answers]] if answers[0]["allowed"] else []
+    for names in reservations:
+        pair.send(*(calls.settle(name, actual=1) for name in names))
+        pair.send(calls.acquire(endpoint, cost=0, limit=limit))
+
+
+def test_the_same_inline_limits_are_duplicates(pair: Pair, endpoint: str) -> None:
+    for other, status in ((BUCKET, 400), ({**WINDOW, "algorithm": "sliding_window"}, None)):
+        real, _ = pair.send(calls.acquire(endpoint, limits=[LimitDocument(**WINDOW), LimitDocument(**other)]))
+        assert real.get("status") == status
 
 
 def test_shorthands_give_the_same_limits(pair: Pair, endpoint: str) -> None:

@@ -147,18 +147,10 @@ def test_long_names_fit(endpoint: str) -> None:
 
 
 @pytest.mark.parametrize("where", ["node", "memory", "outage"])
-@pytest.mark.parametrize(
-    ("limit", "algorithm"),
-    [
-        ({"requests_per_minute": 2}, "sliding_window"),
-        ({"rate": "2/hour"}, "sliding_window"),
-        ({"rate": 2, "per": "59s"}, "token_bucket"),
-        ({"rate": 2, "per": "1h", "burst_limit": 2}, "token_bucket"),
-    ],
-)
-def test_naming_the_default_algorithm_keeps_the_usage(where: str, limit: Any, algorithm: str, endpoint: str) -> None:
+@pytest.mark.parametrize("limit", [{"requests_per_minute": 2}, {"rate": "2/hour"}, {"rate": 2, "per": "59s"}])
+def test_a_burst_keeps_the_usage_and_another_algorithm_does_not(where: str, limit: Any, endpoint: str) -> None:
     options = outage() if where == "outage" else {"url": "memory://" if where == "memory" else None}
-    other = "token_bucket" if algorithm == "sliding_window" else "leaky_bucket"
-    limits = iter([limit, {**limit, "algorithm": algorithm}, limit, {**limit, "algorithm": other}])
+    edits: list[Any] = [{}, {"burst_limit": 2}, {}, {"algorithm": "token_bucket"}, {"algorithm": "sliding_window"}]
+    limits = ({**limit, **edit} for edit in edits)
     with with_flask([Page(["/x"], [lambda: next(limits)])], prefix=endpoint, **options) as http:
-        assert statuses(http, *["GET /x"] * 4) == [200, 200, 429, 200]
+        assert statuses(http, *["GET /x"] * 5) == [200, 200, 429, 429, 200]

@@ -34,7 +34,7 @@ from tollgate.models import AcquireAnswer, Algorithm, LimitAnswer, LimitDocument
 logger = logging.getLogger("tollgate")
 T = TypeVar("T")
 
-#: Maximum number of buckets, about 300 bytes each plus 150 per slice of a sliding window.
+#: Maximum number of buckets, about 450 bytes each plus 150 per slice of a sliding window.
 #: Beyond it, the least recently used one is evicted.
 MAX_BUCKETS = 100_000
 #: Maximum number of responses that name limits without a known definition; evicted in the same way.
@@ -92,7 +92,8 @@ class LocalLimits:
         self._index = LimitIndex()
         #: End of each open circuit breaker and penalty.
         self._guards: OrderedDict[int, float] = OrderedDict()
-        self._buckets: OrderedDict[int, Bucket] = OrderedDict()
+        #: Each bucket, with the schedule that it was last used under.
+        self._buckets: OrderedDict[int, tuple[Bucket, Refill]] = OrderedDict()
         self._unlisted: OrderedDict[int, Observation] = OrderedDict()
 
     def learn(self, limits: Sequence[LimitDocument], now: float = 0.0) -> None:
@@ -200,8 +201,8 @@ class LocalLimits:
 
         # Responses to concurrent requests arrive in any order, so the highest usage wins.
         known, current = self._buckets.get(match.key), self._bucket(match, seen.received)
-        if known is None or seen.sent >= known.observed_at or bucket.used >= current.used:
-            _store(self._buckets, match.key, bucket, MAX_BUCKETS)
+        if known is None or seen.sent >= known[0].observed_at or bucket.used >= current.used:
+            self._save(match, bucket)
         elif match.limit.algorithm != "concurrency":
             total = current
         self._shares.report(match.key, total, seen.received)
@@ -238,13 +239,13 @@ class LocalLimits:
         return charged
 
     def _charge(self, match: _Match, debts: Mapping[str, int], now: float, *, is_due: bool = True) -> Bucket:
-        _, limit, key, refill = match
+        _, limit, _, refill = match
         debt = min(debts.get(limit.unit or "requests", 0), match.max_debt)
         if not debt or limit.algorithm == "concurrency":
             return Bucket()
         # Responses to requests that are already in flight must not lower the usage.
         bucket = self._bucket(match, now).take(refill, debt if is_due else 0, now)
-        _store(self._buckets, key, bucket._replace(observed_at=math.nextafter(now, math.inf)), MAX_BUCKETS)
+        self._save(match, bucket._replace(observed_at=math.nextafter(now, math.inf)))
         return bucket
 
     def observe_batch(self, request: Request, retry_after_ms: Optional[int], now: float) -> None:
@@ -259,13 +260,13 @@ class LocalLimits:
             # Units in a sliding window outlast the older ones, so all of them must count.
             room = cost if match.refill.is_sliding else max(match.refill.capacity - bucket.used, 0)
             bucket = bucket.take(match.refill, min(cost, room), now)
-            _store(self._buckets, match.key, bucket, MAX_BUCKETS)
+            self._save(match, bucket)
             self._shares.admit(match.key, match.refill, cost, now)
             states.append((match.refill.capacity - bucket.used, match))
         if states and retry_after_ms:
             _, match = min(states, key=lambda state: state[0])
             bucket = self._bucket(match, now).exhausted(match.refill, retry_after_ms / 1000, now)
-            _store(self._buckets, match.key, bucket, MAX_BUCKETS)
+            self._save(match, bucket)
 
     def is_stale(self, request: Request, now: float) -> bool:
         """True if the share of one of a request's buckets needs a new report."""
@@ -292,7 +293,7 @@ class LocalLimits:
             bucket = rulings[index].bucket.take(match.refill, units, now)
             rulings[index] = rulings[index]._replace(bucket=bucket)
             if not is_of_permits:
-                _store(self._buckets, match.key, bucket, MAX_BUCKETS)
+                self._save(match, bucket)
                 self._shares.admit(match.key, match.refill, cost, now)
             elif reservation is not None:
                 self._hold(reservation, match, math.inf)
@@ -345,7 +346,15 @@ class LocalLimits:
         if match.key not in self._buckets:
             return Bucket()
         self._buckets.move_to_end(match.key)
-        return self._buckets[match.key].at(match.refill, now)
+        bucket, earlier = self._buckets[match.key]
+        if earlier.is_sliding != match.refill.is_sliding:
+            # As on a node, the units that still count are spent now.
+            bucket = Bucket(observed_at=bucket.observed_at).take(match.refill, bucket.at(earlier, now).used, now)
+            self._save(match, bucket)
+        return bucket.at(match.refill, now)
+
+    def _save(self, match: _Match, bucket: Bucket) -> None:
+        _store(self._buckets, match.key, (bucket, match.refill), MAX_BUCKETS)
 
     def _matching(self, request: Request) -> Iterator[tuple[_Match, int]]:
         """The limits that can deny a request, each with the cost in its unit."""

@@ -85,7 +85,7 @@ def identity(limit: LimitDocument) -> bytes:
     canonical = {
         **vars(limit),
         **dict.fromkeys(("rate", "requests_per_minute", "burst_limit", "adaptive", "source", "except_", "replaces")),
-        "algorithm": algorithm_of(limit),
+        "algorithm": key_kind(limit),
         "by": by,
         "consistency": limit.consistency or "exact",
         "match": bool(limit.match),
@@ -114,6 +114,11 @@ def algorithm_of(limit: LimitDocument) -> Algorithm:
         return limit.algorithm
     is_quota = limit.burst_limit is None and period(limit) >= SHORTEST_DEFAULT_WINDOW
     return "sliding_window" if is_quota else "token_bucket"
+
+
+def key_kind(limit: LimitDocument) -> Algorithm:
+    """The algorithm in the key of an inline limit. It does not depend on the burst, so adding one keeps the usage."""
+    return limit.algorithm or "token_bucket"
 
 
 def period(limit: LimitDocument) -> float:

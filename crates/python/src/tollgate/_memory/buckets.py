@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import abc
 import itertools
+from dataclasses import dataclass
 from typing import NamedTuple, Optional
 
 from tollgate._memory.rule import Rule
@@ -27,13 +28,25 @@ class Status(NamedTuple):
     reset: int
 
 
+@dataclass
+class Conversion:
+    """The move of a bucket's usage between a paced algorithm and a window."""
+
+    successor: Bucket
+    at: int
+    #: The successor's receipt for the whole usage, and the units of it that no refund has claimed.
+    receipt: int
+    unclaimed: int
+
+
 class Bucket(abc.ABC):
     """Usage under a rule. A new bucket is full."""
 
-    __slots__ = ("rule",)
+    __slots__ = ("_conversion", "rule")
 
     def __init__(self, rule: Rule) -> None:
         self.rule = rule
+        self._conversion: Optional[Conversion] = None
 
     @abc.abstractmethod
     def status(self, units: int, ahead: int, now: int) -> Status:
@@ -50,6 +63,34 @@ class Bucket(abc.ABC):
     def adopt(self, rule: Rule, _now: int, /) -> None:
         """Switches to another rule for the same kind of bucket, preserving the usage."""
         self.rule = rule
+
+    def converted(self, rule: Rule, now: int) -> Bucket:
+        """Returns a bucket of another kind, in which the units that still count are spent at `now`."""
+        successor, used = bucket_type(rule)(rule), self._used(now)
+        self._conversion = Conversion(successor, now, successor.take(used, now) if used else 0, used)
+        return successor
+
+    def latest(self) -> Bucket:
+        """The bucket that has this one's usage after all conversions."""
+        return self._conversion.successor.latest() if self._conversion else self
+
+    def refund_latest(self, receipt: int, units: int, now: int) -> int:
+        """Like `refund`, for the units that still counted at each conversion."""
+        if (conversion := self._conversion) is None:
+            return self.refund(receipt, units, now)
+        units = self.refund(receipt, units, conversion.at)
+        conversion.unclaimed -= units
+        # As on a node, the units count as the first to refill.
+        receipt = conversion.successor._receipt_before(conversion.receipt, conversion.unclaimed)
+        return units and conversion.successor.refund_latest(receipt, units, now)
+
+    def _receipt_before(self, receipt: int, _units: int, /) -> int:
+        """The receipt for a charge without its last units."""
+        return receipt
+
+    @abc.abstractmethod
+    def _used(self, now: int) -> int:
+        """The units that count, including debt, rounded up."""
 
     def is_idle(self, now: int) -> bool:
         """True if the bucket is full."""
@@ -105,6 +146,12 @@ class Paced(Bucket):
             self._refilled_before, self._since = self._refilled(now), now
         self.rule = rule
 
+    def _receipt_before(self, receipt: int, units: int, /) -> int:
+        return receipt - units * FRACTIONS
+
+    def _used(self, now: int) -> int:
+        return -((self._refilled(now) - self._taken) // FRACTIONS)
+
     def _refilled(self, now: int) -> int:
         refilled = self._refilled_before + (now - self._since) * self.rule.rate * FRACTIONS // self.rule.period
         if refilled < self._taken:
@@ -149,8 +196,11 @@ class Windowed(Bucket):
     def adopt(self, rule: Rule, now: int, /) -> None:
         old, self.rule = self.rule, rule
         if (old.algorithm, old.period, old.zone) != (rule.algorithm, rule.period, rule.zone):
-            used = sum(use.units for use in unexpired(self._uses, now))
+            used = self._used(now)
             self._uses = (rule.use(used, now),) if used else ()
+
+    def _used(self, now: int) -> int:
+        return sum(use.units for use in unexpired(self._uses, now))
 
 
 class Permitted(Bucket):
@@ -165,8 +215,7 @@ class Permitted(Bucket):
 
     def status(self, units: int, ahead: int, now: int) -> Status:
         permits = self._permits
-        permits.prune(now)
-        free = self.rule.capacity - permits.units - ahead
+        free = self.rule.capacity - self._used(now) - ahead
         expiries = ((permit.expires, permit.units) for permit in permits.by_holder.values())
         wait = max(int(freed_at(expiries, units - free, now)) - now, 1) if units > free else 0
         reset = int(permits.last_expiry()) - now if permits.units else 0
@@ -181,6 +230,10 @@ class Permitted(Bucket):
         held = self.permit(receipt, now)
         self._permits.remove(receipt)
         return min(held.units, units) if held else 0
+
+    def _used(self, now: int) -> int:
+        self._permits.prune(now)
+        return self._permits.units
 
     def permit(self, receipt: int, now: int) -> Optional[Permit]:
         """The permit of a receipt, unless it has expired or was released."""

@@ -6,13 +6,13 @@ from dataclasses import replace
 from typing import Any
 
 from tollgate._labels import label_text
-from tollgate._matching import Request, bucket_key
+from tollgate._matching import Request, algorithm_of, bucket_key
 from tollgate._memory.clock import millis
 from tollgate._memory.limiter import Limiter, Match
 from tollgate._memory.rule import Rule
 from tollgate._memory.validation import Body, check_scope, parse_rule, require
 from tollgate.errors import Refused
-from tollgate.models import BucketAnswer, LimitDocument, LimitList
+from tollgate.models import Algorithm, BucketAnswer, LimitDocument, LimitList
 
 #: Maximum number of configured limits, as in a cluster.
 MAX_LIMITS = 10_000
@@ -120,8 +120,7 @@ def _completed(fields: Body, old: Rule) -> Body:
     if is_copy or any(fields.get(name) not in (None, {}, []) for name in scope):
         return fields
 
-    gains_burst = old.algorithm == "sliding_window" and "burst_limit" in fields
-    algorithm = fields.get("algorithm", "token_bucket" if gains_burst else old.algorithm)
+    algorithm = fields.get("algorithm") or _edited_algorithm(fields, old)
     is_kept = dict.fromkeys(("rate", "per", "requests_per_minute"), False) | {
         # A burst that equals the rate follows it.
         "burst_limit": old.is_paced and algorithm in ("token_bucket", "leaky_bucket") and old.capacity != old.rate,
@@ -131,3 +130,14 @@ def _completed(fields: Body, old: Rule) -> Body:
     }
     kept = {name: value for name, value in stored.items() if value is not None and is_kept.get(name, True)}
     return {**kept, **fields, **scope, "algorithm": algorithm}
+
+
+def _edited_algorithm(fields: Body, old: Rule) -> Algorithm:
+    """As in a new limit, a burst makes a plain rate a token bucket, and a long period makes it a window."""
+    if old.algorithm == "sliding_window" and "burst_limit" in fields:
+        return "token_bucket"
+    is_plain = old.capacity == old.rate and algorithm_of(LimitDocument(per=old.document.per)) == "token_bucket"
+    if old.algorithm != "token_bucket" or not is_plain:
+        return old.algorithm
+    edit = parse_rule({**fields, "name": old.name})
+    return old.algorithm if edit.is_ban else edit.algorithm

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
+from collections.abc import Hashable, Sequence
 from dataclasses import replace
 from typing import NamedTuple, Optional
 
@@ -74,12 +74,12 @@ class Limiter:
         self._buckets: Table[Bucket] = Table("buckets in use", MAX_BUCKETS)
 
     def put(self, rule: Rule, now: int) -> None:
-        """Adds or replaces a limit. Usage is preserved unless the kind of bucket changes."""
+        """Adds or replaces a limit. Usage is preserved unless the limit changes to or from permits."""
         old = self.rules.get(rule.name)
         if old and rule.is_ban and old.algorithm == rule.algorithm:
             # Buckets refill at their previous rate during a ban.
             rule = replace(rule, capacity=old.capacity, rate=old.rate, period=old.period, zone=old.zone)
-        if old and bucket_type(old) is not bucket_type(rule):
+        if old and old.is_of_permits != rule.is_of_permits:
             self.delete(rule.name)
         self.rules[rule.name], self._index = rule, None
         if old and old != rule:
@@ -101,10 +101,21 @@ class Limiter:
 
     def _apply(self, changed: dict[str, Rule], now: int) -> None:
         scaled = {name: rule.scaled(self.permille) for name, rule in changed.items()}
-        for bucket in self._buckets.entries.values() if scaled else ():
-            if rule := scaled.get(bucket.rule.name):
-                bucket.adopt(rule, now)
+        for key, bucket in list(self._buckets.entries.items()) if scaled else ():
+            # Buckets wait unchanged for a ban to end.
+            if (rule := scaled.get(bucket.rule.name)) and not rule.is_ban:
+                self._adopt(key, rule, now)
         self.queues.wake_all()
+
+    def _adopt(self, key: Hashable, rule: Rule, now: int) -> Bucket:
+        """Returns the bucket of a key under a rule, with the usage that it has under an earlier one."""
+        kind = bucket_type(rule)
+        bucket = self._buckets.entries.get(key) or kind(rule)
+        if isinstance(bucket, kind):
+            bucket.adopt(rule, now)
+        else:
+            bucket = self._buckets.entries[key] = bucket.converted(rule, now)
+        return bucket
 
     def matching(self, request: Request, inline: Sequence[Rule]) -> list[Match]:
         """The limits of a request, in the order of a response. All its costs must be in `costs`."""
@@ -124,8 +135,7 @@ class Limiter:
             cost = 0
         if rule.is_ban or cost > rule.capacity:
             return Ruling(match, Status(0 if rule.is_ban else rule.capacity, 0, None, 0))
-        bucket = self.stored(key) or bucket_type(rule)(rule)
-        bucket.adopt(rule, now)
+        bucket = self._adopt(key, rule, now)
         return Ruling(match, bucket.status(max(cost, 1), self.queues.ahead(key, ticket), now))
 
     def decide(self, matches: Sequence[Match], now: int, ticket: float = math.inf) -> list[Ruling]:

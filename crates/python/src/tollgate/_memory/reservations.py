@@ -99,11 +99,15 @@ class Reservations:
         units = cost if rule.is_of_permits else unused
         if part.bucket is None or units <= 0 or not self._is_current(part):
             return 0
-        has_changed = (rule.rate, rule.capacity) != (part.bucket.rule.rate, part.bucket.rule.capacity)
+        current = part.bucket.latest()
+        has_changed = current is not part.bucket or (rule.rate, rule.capacity) != (
+            current.rule.rate,
+            current.rule.capacity,
+        )
         if has_changed and rule.name.startswith(INLINE) and not rule.is_of_permits:
             return 0
         self._limiter.queues.wake(key)
-        return part.bucket.refund(part.receipt, units, now)
+        return part.bucket.refund_latest(part.receipt, units, now)
 
     def _check_debt(self, reservation: _Reservation, actuals: Mapping[str, int]) -> None:
         for unit, reserved in reservation.costs.items():
@@ -135,7 +139,7 @@ class Reservations:
 
     def _is_current(self, part: Ruling) -> bool:
         """False if the bucket was reset or evicted after the charge."""
-        return self._limiter.stored(part.match.key) is part.bucket
+        return part.bucket is not None and self._limiter.stored(part.match.key) is part.bucket.latest()
 
 
 def _name(body: Body) -> str:

@@ -10,7 +10,7 @@ import inspect
 from typing import Any
 
 from tollgate._limit_validation import UNIT_MS, length_ms
-from tollgate._matching import algorithm_of
+from tollgate._matching import key_kind
 from tollgate._web.callbacks import digest
 from tollgate.models import LimitDocument
 
@@ -20,12 +20,12 @@ _ALGORITHMS = {"sliding_window": "", "token_bucket": ".bucket", "leaky_bucket": 
 
 
 def kind_of(rate: LimitDocument) -> str:
-    """The end of a rate's name, such as `.1h` for a sliding window or `.bucket.1m` for a token bucket."""
+    """The end of a rate's name, such as `.1h` or `.fixed.1d`. It changes only if a node selects another bucket."""
     suffix = f".{digest(rate.name, 8)}" if rate.name else ""
     suffix += f".by-{digest(repr(sorted(rate.by)), 4)}" if rate.by else ""
     if rate.algorithm == "concurrency":
         return f".permits{suffix}"
-    return f"{_ALGORITHMS[algorithm_of(rate)]}.{_period(rate)}{suffix}"
+    return f"{_ALGORITHMS[key_kind(rate)]}.{_period(rate)}{suffix}"
 
 
 def _period(rate: LimitDocument) -> str:
