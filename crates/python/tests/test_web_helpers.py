@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import functools
 import threading
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
@@ -13,7 +14,7 @@ import anyio
 import flask
 import httpx
 import pytest
-from applications import serving_wsgi
+from applications import serving_asgi, serving_wsgi
 from django.core.exceptions import PermissionDenied
 from django.http import HttpResponse, StreamingHttpResponse
 from django.urls import path
@@ -26,6 +27,7 @@ from test_web_rest_framework import drf  # noqa: F401 - a fixture
 
 import tollgate.django
 import tollgate.flask
+from tollgate import Client
 from tollgate.fastapi import RateLimit
 
 
@@ -140,7 +142,7 @@ def test_a_function_that_a_django_middleware_calls_denies_with_429() -> None:
 
 @pytest.mark.parametrize("backend", ["asyncio", "trio"])
 @pytest.mark.parametrize("is_async", [False, True])
-def test_concurrent_calls_share_one_decision(backend: Any, is_async: bool) -> None:
+def test_concurrent_calls_are_each_charged(backend: Any, is_async: bool) -> None:
     app, runs = FastAPI(), []
     limited = RateLimit(app, **isolated()).limit("2/hour")
 
@@ -165,7 +167,7 @@ def test_concurrent_calls_share_one_decision(backend: Any, is_async: bool) -> No
                 await http.get("/x")
 
     anyio.run(functools.partial(main), backend=backend)
-    assert len(runs) == 6
+    assert len(runs) == 2
 
 
 def test_concurrent_functions_are_each_charged_once() -> None:
@@ -214,16 +216,16 @@ def test_a_limit_can_call_its_own_function() -> None:
     def identify() -> str:
         return user()
 
-    @tollgate.flask.RateLimit(app, **isolated()).limit("1/hour", identify=identify)
+    @tollgate.flask.RateLimit(app, **isolated()).limit("2/hour", identify=identify)
     def user() -> str:
         return "ann"
 
-    app.get("/x")(lambda: user().upper())
+    app.get("/x")(lambda: user() + user())
     assert [app.test_client().get("/x").status_code for _ in range(2)] == [200, 429]
 
 
 @pytest.mark.parametrize("framework", ["flask", "django"])
-def test_the_threads_of_a_request_share_one_decision(framework: str) -> None:
+def test_the_threads_of_a_request_are_each_charged(framework: str) -> None:
     app, runs, barrier = flask.Flask("site"), [], threading.Barrier(3)
     limit: Any = tollgate.flask.RateLimit(app, **isolated()).limit if framework == "flask" else tollgate.django.limit
     function = limit("2/hour")(lambda _: runs.append(1))
@@ -242,7 +244,7 @@ def test_the_threads_of_a_request_share_one_decision(framework: str) -> None:
     urls = {"urlpatterns": [path("x", view)]}
     with connected(serving_wsgi(app)) if framework == "flask" else django_site(urls, TOLLGATE=isolated()) as http:
         statuses(http, *["GET /x"] * 5)
-    assert len(runs) == 6
+    assert len(runs) == 2
 
 
 @pytest.mark.parametrize("is_async", [False, True])
@@ -279,7 +281,7 @@ def test_each_call_on_a_websocket_is_charged(is_async: bool) -> None:
 @pytest.mark.parametrize("is_async", [False, True])
 @pytest.mark.parametrize("takes_request", [False, True])
 def test_a_denial_stops_a_function_in_a_streamed_body_of_django(is_async: bool, takes_request: bool) -> None:
-    function: Any = tollgate.django.limit(["2/hour", {"algorithm": "concurrency", "burst_limit": 1}])(lambda *_: "a")
+    function: Any = tollgate.django.limit(["4/hour", {"algorithm": "concurrency", "burst_limit": 1}])(lambda *_: "a")
 
     def parts(request: Any) -> Any:
         try:
@@ -297,3 +299,59 @@ def test_a_denial_stops_a_function_in_a_streamed_body_of_django(is_async: bool, 
 
     with django_site({"urlpatterns": [path("x", view)]}, TOLLGATE=isolated(), is_async=is_async) as http:
         assert [http.get("/x").text for _ in range(3)] == ["aa", "aa", "denied"]
+
+
+FRAMEWORKS = ["fastapi", "flask", "django"]
+
+
+@contextlib.contextmanager
+def site_of(framework: str, make_view: Any) -> Iterator[httpx.Client]:
+    """Serves `/x`. `make_view` takes `limit` and a function that makes the response."""
+    if framework == "django":
+        view = make_view(tollgate.django.limit, HttpResponse)
+        with django_site({"urlpatterns": [path("x", view)]}, TOLLGATE=isolated()) as http:
+            yield http
+        return
+    app: Any = FastAPI() if framework == "fastapi" else flask.Flask("site")
+    limiter: Any = (RateLimit if framework == "fastapi" else tollgate.flask.RateLimit)(app, **isolated())
+    app.get("/x")(make_view(limiter.limit, str))
+    with connected((serving_asgi if framework == "fastapi" else serving_wsgi)(app)) as http:
+        yield http
+
+
+@pytest.mark.parametrize("framework", FRAMEWORKS)
+@pytest.mark.parametrize("shape", ["loop", "layers", "recursion", "shared_with_the_view"])
+def test_each_call_of_a_function_is_charged(framework: str, shape: str) -> None:
+    runs = []
+
+    def make_view(limit: Any, respond: Any) -> Any:
+        limited = limit("5/hour")
+
+        def record(more: int) -> None:
+            runs.append(1)
+            if more:
+                send_code(more - 1)
+
+        send_code = limited(record)
+        function = limited(lambda more: send_code(more)) if shape == "layers" else send_code
+
+        def view(request: Any = None) -> Any:  # noqa: ARG001 - Django passes it
+            for more in [2] if shape == "recursion" else [0, 0, 0]:
+                function(more)
+            return respond()
+
+        return limited(view) if shape == "shared_with_the_view" else view
+
+    with site_of(framework, make_view) as http:
+        first, second = http.get("/x"), http.get("/x")
+    assert (first.status_code, second.status_code, len(runs)) == (200, 429, 5)
+    assert [item.split(";")[1] for item in first.headers["ratelimit"].split(", ")] == ["r=2"]
+
+
+def test_further_calls_are_refunded_and_spare_the_limits_of_the_cluster(client: Client, endpoint: str) -> None:
+    client.put_limit(endpoint, prefix=endpoint, rate="4/hour")
+    app = flask.Flask("site")
+    limiter = tollgate.flask.RateLimit(app, **isolated(prefix=endpoint))
+    function: Any = limiter.limit("9/hour", deduct_when=lambda _: False)(lambda: "")
+    app.get("/x")(lambda: "".join(function() for _ in range(9)))
+    assert [app.test_client().get("/x").status_code for _ in range(3)] == [200, 200, 429]

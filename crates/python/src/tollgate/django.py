@@ -35,6 +35,7 @@ from tollgate._web.addresses import PEER_ADDRESS
 from tollgate._web.callbacks import Labels, require_blocking, run_blocking
 from tollgate._web.django_responses import INTERRUPTED, Interrupted, denied, finish, rejected, respond, status_of
 from tollgate._web.django_routes import Target, target_of, targets
+from tollgate._web.invocation import Invocation
 from tollgate._web.limit import Limit, LimitOptions, Rates
 from tollgate._web.passage import PASSAGE, Arrival, Passage
 from tollgate._web.plan import Checkpoint, F
@@ -180,11 +181,14 @@ class _ViewCall:
         self._state = vars(getattr(self._request, "_request", self._request))
         self._is_outermost = PASSAGE not in self._state
         self._passage: Passage = self._state.setdefault(PASSAGE, Passage())
+        self._call = Invocation(self._passage, checkpoint, view)
 
     def run(self, view: Callable[[], Any]) -> Any:
         try:
             denial = self._check()
-            return self._complete(view() if denial is None else denial)
+            with self._call.running():
+                response = view() if denial is None else denial
+            return self._complete(response)
         except BaseException as error:
             if not self._is_outermost:
                 raise
@@ -194,7 +198,8 @@ class _ViewCall:
         try:
             # In a thread, `identify` can use the ORM, for example through `request.user`.
             denial = await sync_to_async(self._check)()
-            response = await view() if denial is None else denial
+            with self._call.running():
+                response = await view() if denial is None else denial
             return await sync_to_async(self._complete)(response) if self._is_outermost else response
         except BaseException as error:
             if not self._is_outermost:
@@ -209,9 +214,10 @@ class _ViewCall:
         if target.is_automatic(arrival.method):
             return None
         try:
-            run_blocking(self._passage.reach(arrival, checkpoint, self._view))
+            run_blocking(self._passage.reach(arrival, checkpoint, self._call))
         except Denial as denial:
-            if self._is_outermost or (target.resolver is not None and checkpoint in arrival.plan):
+            is_view = target.resolver is not None and checkpoint in arrival.plan and not self._call.is_further
+            if self._is_outermost or is_view:
                 return denied(self._request, denial)
             # This is not the view, so its caller would take a response for its result.
             self._state[INTERRUPTED] = True

@@ -13,6 +13,7 @@ def login(): ...
 
 from __future__ import annotations
 
+import contextlib
 import inspect
 import weakref
 from collections.abc import Mapping, Sequence
@@ -27,6 +28,7 @@ from tollgate._web import plan
 from tollgate._web.addresses import PEER_ADDRESS
 from tollgate._web.callbacks import Labels, require_blocking, run_blocking
 from tollgate._web.flask_request import current_arrival, current_passage, denied, finish, http_exception, route_of
+from tollgate._web.invocation import Invocation
 from tollgate._web.limit import Figures, Limit, LimitOptions, Rates
 from tollgate._web.passage import PASSAGE
 from tollgate._web.plan import Checkpoint
@@ -231,20 +233,25 @@ class RateLimit:
         plan.require_function(view)
 
         def wrapper(*args: Any, **kwargs: Any) -> Any:
-            self._reach(checkpoint, view)
-            return view(*args, **kwargs)
+            with self._reach(checkpoint, view):
+                return view(*args, **kwargs)
 
         async def async_wrapper(*args: Any, **kwargs: Any) -> Any:
             # Flask gives each request its own event loop, so blocking it delays no other request.
-            return await wrapper(*args, **kwargs)
+            with self._reach(checkpoint, view):
+                return await view(*args, **kwargs)
 
         return plan.mark(async_wrapper if inspect.iscoroutinefunction(view) else wrapper, view, checkpoint)
 
-    def _reach(self, checkpoint: Checkpoint, site: object) -> None:
+    def _reach(self, checkpoint: Checkpoint, function: object) -> contextlib.AbstractContextManager[None]:
+        """Passes a limit, and returns the context in which its function runs."""
         if not self.enabled and not flask.has_request_context():
-            return
+            return contextlib.nullcontext()
         self._require_app()
+        passage = current_passage()
+        call = Invocation(passage, checkpoint, function)
         try:
-            run_blocking(current_passage().reach(current_arrival(), checkpoint, site))
+            run_blocking(passage.reach(current_arrival(), checkpoint, call))
         except Denial as denial:
             raise http_exception(denial) from None
+        return call.running()

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
 import threading
 import time
-from collections.abc import Awaitable, Sequence
+from collections.abc import Awaitable, Iterator, Sequence
 from concurrent.futures import Future
 from contextvars import ContextVar
 from typing import Callable, NamedTuple, NoReturn, Optional, TypeVar
@@ -18,6 +19,7 @@ from tollgate._rejections import token_advice
 from tollgate._web.addresses import visitor_address
 from tollgate._web.callbacks import Callback, digest, is_http_error, labels_of, resolved
 from tollgate._web.charge import Charge, Claim, charges_of
+from tollgate._web.invocation import Invocation
 from tollgate._web.limit import Limit, Rate
 from tollgate._web.names import numbered
 from tollgate._web.outcomes import outcomes
@@ -43,6 +45,16 @@ Callers = dict[int, Optional[dict[str, str]]]
 _deciding: ContextVar[tuple[Future[None], ...]] = ContextVar("tollgate_deciding", default=())
 
 
+@contextlib.contextmanager
+def _making(decision: Future[None]) -> Iterator[None]:
+    outer = _deciding.get()
+    _deciding.set((*outer, decision))
+    try:
+        yield
+    finally:
+        _deciding.set(outer)
+
+
 async def _block(decision: Future[None]) -> None:
     decision.result()
 
@@ -60,7 +72,7 @@ class Arrival(NamedTuple):
     is_preflight: bool = False
     #: True if code that the plan does not show may end the request first, such as an inner middleware.
     is_intercepted: bool = False
-    #: True on an accepted WebSocket, where each call of a limited function is charged.
+    #: True on an accepted WebSocket, where each message can be charged like a request.
     is_message: bool = False
     #: Places a limit of the plan. None where the request is not at its route yet, so that it can pass none of them.
     place: Optional[Callable[[Checkpoint], Placed]] = None
@@ -115,7 +127,10 @@ class Passage:
         self._reached: dict[Checkpoint, Placed] = {}
         #: Done when the first call has passed a limit or is denied. It is removed if that call got no lasting decision.
         self._decisions: dict[Checkpoint, Future[None]] = {}
-        self._denials: dict[Checkpoint, Denial] = {}
+        #: The outcome of each decorator of the route that has decided: its denial, or None.
+        self._outcomes: dict[Checkpoint, Optional[Denial]] = {}
+        #: The latest charge for a further call of each function.
+        self._further: dict[Checkpoint, Charge] = {}
         #: The leading dependencies that are decided, but that the framework has not called yet.
         self._ahead: set[Checkpoint] = set()
         self._unplanned: list[str] = []
@@ -133,12 +148,9 @@ class Passage:
         """True if `conclude` has work to do."""
         return bool(self.pending or self._unreached())
 
-    def has_passed(self, checkpoint: Checkpoint) -> bool:
-        """True if a decorator has admitted the request, so that reaching it again charges nothing."""
-        decision = self._decisions.get(checkpoint)
-        # A decision that failed is removed, or has its denial, before it is done.
-        is_done = decision is not None and decision.done() and self._decisions.get(checkpoint) is decision
-        return is_done and checkpoint.is_decorator and checkpoint not in self._denials
+    def has_passed(self, checkpoint: Checkpoint, call: Invocation) -> bool:
+        """True if a decorator of the route has admitted the request, so that a call charges nothing."""
+        return not call.is_further and checkpoint in self._outcomes and self._outcomes[checkpoint] is None
 
     async def collect(self, arrival: Arrival, limits: Sequence[Placed]) -> None:
         """Evaluates limits at the point where they are declared, without charging them."""
@@ -269,36 +281,39 @@ class Passage:
         last = max((index for index, step in enumerate(arrival.plan) if step and step.limit in awaited), default=0)
         return arrival.is_intercepted or any(not step or step.limit.runs_code for step in arrival.plan[: last + 1])
 
-    async def reach(self, arrival: Arrival, checkpoint: Checkpoint, site: object) -> None:
-        """Passes a decorator or dependency. `site` is the decorated function."""
+    async def reach(self, arrival: Arrival, checkpoint: Checkpoint, call: Optional[Invocation]) -> None:
+        """Passes a decorator, or a dependency if `call` is None."""
+        if call and call.is_layer:
+            return
         if checkpoint in arrival.plan:
             await self.lead(arrival)
         if checkpoint in self._ahead:
             self._ahead.discard(checkpoint)
         else:
-            await self._pass(arrival, checkpoint, site)
+            await self._pass(arrival, checkpoint, call)
 
-    async def _pass(self, arrival: Arrival, checkpoint: Checkpoint, site: object) -> None:
-        placed = self._place(arrival, checkpoint, site)
+    async def _pass(self, arrival: Arrival, checkpoint: Checkpoint, call: Optional[Invocation]) -> None:
+        placed = self._place(arrival, checkpoint, call and call.function)
         mine: Future[None] = Future()
         # A waiter that is cancelled must not cancel it for the others.
         mine.set_running_or_notify_cancel()
         while (first := self._decisions.setdefault(checkpoint, mine)) is not mine:
+            if first in _deciding.get():
+                return None
             if first.done():
                 if self._decisions.get(checkpoint) is first:
-                    return await self._repeat(arrival, checkpoint, placed)
-            elif first in _deciding.get():
-                return None
+                    with _making(first):
+                        return await self._repeat(arrival, checkpoint, placed, call)
             elif arrival.wait is None:
                 return await self._decide_now(arrival, placed)
             else:
                 await arrival.wait(first)
-        return await self._pass_first(arrival, checkpoint, placed, mine)
+        with _making(mine):
+            return await self._pass_first(arrival, checkpoint, placed, mine)
 
     async def _pass_first(self, arrival: Arrival, checkpoint: Checkpoint, placed: Placed, mine: Future[None]) -> None:
         """Makes the decision that other calls wait for."""
-        outer = _deciding.get()
-        _deciding.set((*outer, mine))
+        is_lasting = checkpoint.is_decorator and checkpoint in arrival.plan and not arrival.is_message
         try:
             if checkpoint in arrival.plan:
                 if placed.gate in self._postponed and checkpoint.shares_identify(placed.gate):
@@ -308,13 +323,15 @@ class Passage:
             else:
                 await self._decide_now(arrival, placed)
         except BaseException as error:
-            if isinstance(error, Denial) and checkpoint.is_decorator and not arrival.is_message:
-                self._denials[checkpoint] = error
+            if isinstance(error, Denial) and is_lasting:
+                self._outcomes[checkpoint] = error
             else:
                 del self._decisions[checkpoint]
             raise
+        else:
+            if is_lasting:
+                self._outcomes[checkpoint] = None
         finally:
-            _deciding.set(outer)
             mine.set_result(None)
 
     def _place(self, arrival: Arrival, checkpoint: Checkpoint, site: object) -> Placed:
@@ -337,24 +354,45 @@ class Passage:
         self._unplanned.append(name)
         return checkpoint.placed([checkpoint], owner, unique)
 
-    async def _repeat(self, arrival: Arrival, checkpoint: Checkpoint, placed: Placed) -> None:
+    async def _repeat(
+        self, arrival: Arrival, checkpoint: Checkpoint, placed: Placed, call: Optional[Invocation]
+    ) -> None:
         """Passes a limit that has decided this request before."""
         if arrival.is_message:
             await Passage()._pass_message(arrival, placed)
-        elif checkpoint in self._denials:
-            raise self._denials[checkpoint]
-        elif not checkpoint.is_decorator:
-            # One decorator can wrap several layers of a view. A dependency repeats only if the application asks.
+        elif denial := self._outcomes.get(checkpoint):
+            raise denial
+        elif call is None:
+            # A dependency repeats only if the application asks.
             await self.decide()
             await self._decide_now(arrival, placed)
+        elif not self.has_passed(checkpoint, call):
+            await self._pass_further(arrival, checkpoint, placed)
+
+    async def _pass_further(self, arrival: Arrival, checkpoint: Checkpoint, placed: Placed) -> None:
+        """Charges a further call of a function. The cluster's limits count it only if all that it has is a cost."""
+        if claim := await self._further_claim(arrival, placed):
+            for charge in inline_charges([claim]) if claim.rates else [Charge([claim])]:
+                await self._charge(charge, is_refundable=False)
+                # A loop must not accumulate responses.
+                with self._lock:
+                    if checkpoint in self._further:
+                        del self.charged[self._further[checkpoint]]
+                    self._further[checkpoint] = charge
+
+    async def _further_claim(self, arrival: Arrival, placed: Placed) -> Optional[Claim]:
+        """The claim of a further call. The request already has its permits."""
+        claim = await self._claim(arrival, placed, {})
+        if claim is None or not claim.rates:
+            return claim
+        rates = [rate for rate in claim.rates if rate.document.algorithm != "concurrency"]
+        return claim._replace(rates=rates) if rates else None
 
     async def _pass_message(self, arrival: Arrival, placed: Placed) -> None:
-        """Charges a further call on a WebSocket. The connection keeps no state for it, and already has its permits."""
+        """Charges a further call on a WebSocket. The connection keeps no state for it."""
         try:
-            if claim := await self._claim(arrival, placed, {}):
-                rates = [rate for rate in claim.rates if rate.document.algorithm != "concurrency"]
-                if rates or not claim.rates:
-                    await self.decide(own=[claim._replace(rates=rates)])
+            if claim := await self._further_claim(arrival, placed):
+                await self.decide(own=[claim])
         finally:
             await self.finish()
 

@@ -67,11 +67,18 @@ def failure(detail: str) -> Denial:
 
 
 def headers_of(answers: Sequence[AcquireAnswer], now: float) -> dict[str, str]:
-    """The `RateLimit` headers of all limits, and the `X-RateLimit` headers of the strictest."""
+    """The `RateLimit` headers of all limits, and the `X-RateLimit` headers of the strictest.
+
+    A limit that is in several responses is described by the last one.
+    """
     headers = {}
     for name in ("ratelimit-policy", "ratelimit"):
-        if values := [answer.headers[name] for answer in answers if name in answer.headers]:
-            headers[name] = ", ".join(values)
+        items: list[str] = []
+        for added in (answer.headers[name].split(", ") for answer in answers if name in answer.headers):
+            limit_names = {item.partition(";")[0] for item in added}
+            items = [item for item in items if item.partition(";")[0] not in limit_names] + added
+        if items:
+            headers[name] = ", ".join(items)
 
     if limits := [limit for answer in answers for limit in answer.limits if not limit.name.startswith(GUARD)]:
         strictest = min(

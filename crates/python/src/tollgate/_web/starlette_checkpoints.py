@@ -23,6 +23,7 @@ from tollgate._side_loop import block_on, on_asyncio
 from tollgate._timers import wait_first
 from tollgate._web.asgi_errors import handler_of, http_exception
 from tollgate._web.asgi_observer import Observer, observe_starlette, observer_of
+from tollgate._web.invocation import Invocation
 from tollgate._web.passage import Arrival
 from tollgate._web.plan import Checkpoint, F, dispatches, is_exempt, mark, require_function
 from tollgate._web.responses import PROBLEM, Denial, is_asgi_preflight
@@ -76,14 +77,20 @@ def _wrap(checkpoint: Checkpoint, handler: F) -> F:
         return found
 
     async def async_wrapper(*args: Any, **kwargs: Any) -> Any:
-        if connection := connection_in(args, kwargs):
-            await _reach(checkpoint, connection, handler)
-        return await handler(*args, **kwargs)
+        if not (connection := connection_in(args, kwargs)):
+            return await handler(*args, **kwargs)
+        call = Invocation(_observer(connection), checkpoint, handler)
+        await _reach(checkpoint, connection, call)
+        with call.running():
+            return await handler(*args, **kwargs)
 
     def wrapper(*args: Any, **kwargs: Any) -> Any:
-        if connection := connection_in(args, kwargs):
-            _reach_blocking(checkpoint, connection, handler)
-        return handler(*args, **kwargs)
+        if not (connection := connection_in(args, kwargs)):
+            return handler(*args, **kwargs)
+        call = Invocation(_observer(connection), checkpoint, handler)
+        _reach_blocking(checkpoint, connection, call)
+        with call.running():
+            return handler(*args, **kwargs)
 
     is_async = inspect.iscoroutinefunction(handler) or inspect.iscoroutinefunction(inspect.unwrap(handler))
     marked = mark(async_wrapper if is_async else wrapper, handler, checkpoint)
@@ -130,21 +137,21 @@ def _observer(connection: HTTPConnection) -> Observer:
     return observer
 
 
-def _reach_blocking(checkpoint: Checkpoint, connection: HTTPConnection, site: object) -> None:
+def _reach_blocking(checkpoint: Checkpoint, connection: HTTPConnection, call: Invocation) -> None:
     """Passes a limit on the request's event loop if this is one of its worker threads, or else on the side loop."""
     has_started = False
 
     async def reach(*, can_wait: bool = True) -> None:
         nonlocal has_started
         has_started = True
-        await _reach(checkpoint, connection, site, can_wait=can_wait)
+        await _reach(checkpoint, connection, call, can_wait=can_wait)
 
     async def reach_in_time() -> None:
         task = asyncio.create_task(reach(can_wait=False))
         await wait_first([task], MAX_BLOCKED)
         if task.cancel():
             raise RuntimeError(
-                f"the limit of {site!r} waits for the event loop that it blocks: make the function async"
+                f"the limit of {call.function!r} waits for the event loop that it blocks: make the function async"
             )
         task.result()
 
@@ -181,12 +188,14 @@ def with_leading(handle: ASGIApp) -> ASGIApp:
     return lead
 
 
-async def _reach(checkpoint: Checkpoint, connection: HTTPConnection, site: object, *, can_wait: bool = True) -> None:
+async def _reach(
+    checkpoint: Checkpoint, connection: HTTPConnection, call: Optional[Invocation], *, can_wait: bool = True
+) -> None:
     observer = _observer(connection)
-    if observer.passage.has_passed(checkpoint) and not observer.is_accepted:
+    if call and observer.passage.has_passed(checkpoint, call) and not observer.is_accepted:
         return
     with _as_exception(connection.scope):
-        await observer.passage.reach(_arrival(connection, observer, can_wait=can_wait), checkpoint, site)
+        await observer.passage.reach(_arrival(connection, observer, can_wait=can_wait), checkpoint, call)
 
 
 def _arrival(connection: HTTPConnection, observer: Observer, *, can_wait: bool = True) -> Arrival:
