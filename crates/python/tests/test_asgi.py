@@ -19,7 +19,7 @@ from starlette.routing import Mount, Route
 
 from tollgate import Client
 from tollgate._gate import endpoint_of
-from tollgate.asgi import RateLimitMiddleware, route_endpoint
+from tollgate.asgi import RateLimitMiddleware, read_body, route_endpoint
 from tollgate.fastapi import limit
 
 
@@ -100,17 +100,26 @@ def test_a_stream_passes_as_it_comes(endpoint: str) -> None:
         assert b"".join(received) == b"second"
 
 
-def test_websockets_are_not_touched() -> None:
-    def identify(_: object) -> None:
-        pytest.fail("a websocket was asked about")
+def test_a_websocket_handshake_is_limited_and_its_messages_are_not(endpoint: str) -> None:
+    async def app(_: object, receive: Any, send: Any) -> None:
+        assert await receive() == {"type": "websocket.connect"}
+        for kind in ("accept", "send", "send"):
+            await send({"type": f"websocket.{kind}"})
 
-    async def app(*given: object) -> None:
-        passed.append(given)
+    async def identify(scope: Any) -> str:
+        return f"{scope['method']} {await read_body(scope)!r}"
 
-    passed: list[object] = []
-    given = {"type": "websocket", "path": "/echo"}, object(), object()
-    asyncio.run(RateLimitMiddleware(app, identify)(*given))  # type: ignore[arg-type]
-    assert passed == [given]
+    async def connect() -> Any:
+        return {"type": "websocket.connect"}
+
+    async def record(message: Any) -> None:
+        sent.append(message["type"].removeprefix("websocket."))
+
+    sent: list[str] = []
+    limited = RateLimitMiddleware(app, identify, prefix=endpoint, default_limits="1/hour")
+    for _ in range(2):
+        asyncio.run(limited({"type": "websocket", "path": "/echo", "headers": []}, connect, record))
+    assert sent == ["accept", "send", "send", "close"]
 
 
 def test_a_dependency_limits_one_route(client: Client, endpoint: str) -> None:

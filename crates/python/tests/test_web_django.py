@@ -76,3 +76,16 @@ def test_an_unknown_route_fails_the_startup() -> None:
     site = django_site({"urlpatterns": [path("login", ok)]}, TOLLGATE={"limits": {"/logn": 1}})
     with pytest.raises(ValueError, match="matches no route"), site:
         pass
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_unknown_paths_count_as_unmatched(client: Client, endpoint: str, is_async: bool) -> None:
+    client.put_limit(endpoint, prefix=endpoint, match={"key": "eve", "endpoint": "unmatched"}, rate=0)
+    urls = {"urlpatterns": [path("list/", ok), path("gone", lambda _: HttpResponse(status=404))]}
+    settings: Any = {
+        "TOLLGATE": isolated(prefix=endpoint, default_limits="2/hour", excluded=["/skipped"]),
+        "MIDDLEWARE": ["django.middleware.common.CommonMiddleware", MIDDLEWARE],
+    }
+    with django_site(urls, is_async=is_async, **settings) as http:
+        assert statuses(http, "GET /list", "GET /gone", "GET /skipped", "PREFLIGHT /a") == [301, 404, 404, 404]
+        assert statuses(http, "GET /a", "GET /b", "GET /c", "GET /a user=eve") == [404, 404, 429, 429]

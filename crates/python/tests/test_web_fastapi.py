@@ -198,3 +198,44 @@ def test_a_mistake_fails_the_startup(mistake: Any, message: str) -> None:
     with pytest.raises(ValueError, match=message):
         asyncio.run(app({"type": "lifespan", "state": {}}, receive, record))
     assert sent == ["lifespan.startup.failed"]
+
+
+@pytest.mark.parametrize(
+    ("options", "expected"),
+    [
+        ({"default_limits": "1/hour"}, [101, 403, 101, 101, 101, 403]),
+        ({"application_limits": "3/hour"}, [101, 101, 101, 403, 101, 403]),
+        ({"limits": {"/plain": "1/hour"}}, [101, 403, 101, 101, 101, 403]),
+    ],
+)
+def test_the_middleware_limits_and_bans_websocket_handshakes(
+    client: Client, endpoint: str, options: Any, expected: list[int]
+) -> None:
+    client.put_limit(endpoint, prefix=endpoint, match={"key": "eve", "method": "GET"}, rate=0)
+    app = FastAPI()
+    limiter = RateLimit(app, **isolated(prefix=endpoint, **options))
+
+    async def greet(websocket: WebSocket) -> None:
+        await websocket.accept()
+        await websocket.close()
+
+    async def own(websocket: WebSocket) -> None:
+        await greet(websocket)
+
+    async def free(websocket: WebSocket) -> None:
+        await greet(websocket)
+
+    app.websocket("/plain")(greet)
+    app.websocket("/own")(limiter.limit("9/hour")(own))
+    app.websocket("/free")(limiter.exempt(free))
+
+    def status(url: str, user: str) -> int:
+        try:
+            with connect(url.replace("http", "ws", 1), additional_headers={"x-user": user}, proxy=None):
+                return 101
+        except InvalidStatus as error:
+            return error.response.status_code
+
+    visits = [*[("plain", "ann")] * 2, *[("own", "ann")] * 2, ("free", "eve"), ("plain", "eve")]
+    with serving_asgi(app, ws="websockets-sansio") as url:
+        assert [status(f"{url}/{path}", user) for path, user in visits] == expected

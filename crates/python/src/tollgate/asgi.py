@@ -35,8 +35,8 @@ class RateLimitMiddleware(GateMiddleware):
     """Rate limits the HTTP requests of an application. Denied requests get a 429.
 
     The endpoint is the route template, such as `users/_id` for `/users/{id}`. The `method` label is the HTTP method.
-    Responses include the `RateLimit`, `RateLimit-Policy` and `X-RateLimit-*` headers. Bodies are streamed unchanged,
-    and WebSockets are not limited.
+    Responses include the `RateLimit`, `RateLimit-Policy` and `X-RateLimit-*` headers. Bodies are streamed unchanged.
+    The handshake of a WebSocket counts as a GET request, and gets 403 if it is denied.
     """
 
     def __init__(

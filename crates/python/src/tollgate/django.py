@@ -26,7 +26,7 @@ from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 from django.core.signals import setting_changed
 from django.http import HttpRequest, HttpResponse, HttpResponseBase
-from django.urls import get_resolver
+from django.urls import get_resolver, is_valid_path
 from django.utils.module_loading import import_string
 
 from tollgate._gate import Gate, Placed
@@ -42,6 +42,7 @@ from tollgate._web.plan import Checkpoint, F
 from tollgate._web.resets import reset_passage, reset_route
 from tollgate._web.responses import Denial, is_preflight
 from tollgate._web.rest_framework import is_api_exception
+from tollgate._web.route import UNMATCHED
 from tollgate.client import Client
 
 if TYPE_CHECKING:
@@ -75,7 +76,12 @@ class RateLimitMiddleware:
         serving = functools.partial(_serving, request, passage)
         try:
             with serving():
-                return respond(passage, request, self._get_response(request), serving)
+                response = self._get_response(request)
+                # Only now is it certain that the path is unknown: an inner middleware can serve it, or set the URLconf.
+                if response.status_code == 404 and _is_unmatched(request):
+                    denial = self._check(request, Target(UNMATCHED, None))
+                    response = response if denial is None else denial
+                return respond(passage, request, response, serving)
         except BaseException as error:
             finish(passage, error)
             raise
@@ -89,7 +95,9 @@ class RateLimitMiddleware:
 
         Django has resolved the route at this point.
         """
-        target = target_of(request, None)
+        return self._check(request, target_of(request, None))
+
+    def _check(self, request: HttpRequest, target: Target) -> Optional[HttpResponse]:
         arrival, passage = _arrival(request, target), vars(request).setdefault(PASSAGE, Passage())
         is_skipped = self._gate.skips(request.path, request.path_info)
         if is_skipped or target.is_automatic(arrival.method):
@@ -257,6 +265,13 @@ def _serving(request: HttpRequest, passage: Passage) -> Iterator[None]:
     finally:
         _request.reset(token)
         vars(request).pop(PASSAGE, None)
+
+
+def _is_unmatched(request: HttpRequest) -> bool:
+    """True for a request without a route, except a preflight or one that `APPEND_SLASH` redirects."""
+    if request.resolver_match is not None or is_preflight(request.method or "", request.META):
+        return False
+    return not (settings.APPEND_SLASH and is_valid_path(f"{request.path_info}/", getattr(request, "urlconf", None)))
 
 
 def _arrival(request: HttpRequest, target: Target) -> Arrival:

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Callable, Optional, Union
 
 from starlette.applications import Starlette
 from starlette.requests import HTTPConnection, Request
+from starlette.types import Receive, Scope
 
 from tollgate._call import Policy
 from tollgate._gate import TIMEOUT, Gate, MiddlewareOptions, Placed
@@ -79,7 +80,7 @@ class RateLimit:
         """Adds the middleware to an application."""
         observe_starlette()
         if not any(each.kwargs.get("gate") is self._gate for each in app.user_middleware):
-            app.add_middleware(GateMiddleware, gate=self._gate, request_of=Request)
+            app.add_middleware(GateMiddleware, gate=self._gate, request_of=_request_of)
         self._gate.is_installed = True
 
     @property
@@ -96,6 +97,11 @@ class RateLimit:
         return decorator(Checkpoint(lambda: self._gate, Limit(figures, **options)))
 
     exempt = staticmethod(exempt)
+
+
+def _request_of(scope: Scope, receive: Receive) -> Request:
+    """The handshake of a WebSocket is an HTTP request too, so one function can identify both."""
+    return Request(scope if scope["type"] == "http" else {**scope, "type": "http"}, receive)
 
 
 async def reset(app: Application, route: str, caller: Labels) -> int:

@@ -16,6 +16,8 @@ if TYPE_CHECKING:
 
 #: Attribute of an HTTP exception that holds the denial it was made from.
 CARRIED = "_tollgate_denial"
+#: The close code of a denied WebSocket (RFC 6455).
+POLICY_VIOLATION = 1008
 
 
 def http_exception(denial: Denial, headers: Mapping[str, str]) -> Exception:
@@ -55,6 +57,13 @@ async def send_error(app: object, error: Exception, scope: Scope, receive: Recei
         )
     else:
         raise error
+
+
+async def close_handshake(app: object, error: Exception, send: Send) -> None:
+    """Rejects a WebSocket, for which the server responds with 403. Raises an exception that has no response."""
+    if not (isinstance(error, Denial) or is_http_error(error) or handler_of(app, error)):
+        raise error
+    await send({"type": "websocket.close", "code": POLICY_VIOLATION})
 
 
 async def _send(send: Send, status: int, headers: Mapping[str, str], body: bytes) -> None:

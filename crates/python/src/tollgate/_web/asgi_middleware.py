@@ -1,4 +1,4 @@
-"""Applies the options of a gate to every HTTP request of an ASGI application."""
+"""Applies the options of a gate to every HTTP request and WebSocket handshake of an ASGI application."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Callable, Optional
 
 from tollgate._gate import Gate, Placed
-from tollgate._web.asgi_errors import handler_of, send_error
+from tollgate._web.asgi_errors import close_handshake, handler_of, send_error
 from tollgate._web.asgi_observer import OBSERVER, Observer, checking_startup, observe, observe_starlette
 from tollgate._web.callbacks import digest
 from tollgate._web.limit import Limit
@@ -29,7 +29,7 @@ from tollgate._web.starlette_routes import (
 )
 
 if TYPE_CHECKING:
-    from tollgate.asgi import Application, Receive, Scope, Send
+    from tollgate.asgi import Application, Message, Receive, Scope, Send
 
 
 class GateMiddleware:
@@ -55,7 +55,7 @@ class GateMiddleware:
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Handles a request."""
-        if scope["type"] == "http":
+        if scope["type"] in ("http", "websocket"):
             self._bind(scope)
             await observe(functools.partial(self._serve, scope, receive), scope, receive, send)
         elif scope["type"] == "lifespan":
@@ -89,20 +89,21 @@ class GateMiddleware:
         depth = sum(issubclass(each, GateMiddleware) for each in self._inner)
         mount = None if router is None else state_of(router).mount
         self._gate.suffix = (f".{depth + 1}" if depth else "") + (f".{digest(mount, 8)}" if mount else "")
-        routes = [target.route() for target in targets(router) if not target.is_websocket]
+        routes = [target.route() for target in targets(router)]
         self._gate.table.bind(None if self._endpoint else routes)
         self._is_bound = True
 
     async def _serve(self, scope: Scope, receive: Receive, observer: Observer, send: Send) -> None:
         scope[OBSERVER] = observer
-        body = observer.body = AsgiBody(receive)
+        is_http = scope["type"] == "http"
+        body = observer.body = AsgiBody(receive if is_http else _no_body)
         app = self._routed if hasattr(self._routed, "user_middleware") else scope.get("app")
         try:
-            await self._check(app, scope, body, observer.passage)
+            await self._check(app, scope if is_http else _handshake(scope), body, observer.passage)
         except Exception as error:  # noqa: BLE001 - raised again unless it has a response
-            await send_error(app, error, scope, body.receive, send)
+            await (send_error(app, error, scope, body.receive, send) if is_http else close_handshake(app, error, send))
         else:
-            await self.app(scope, body.receive, send)
+            await self.app(scope, body.receive if is_http else receive, send)
 
     async def _check(self, app: Any, scope: Scope, body: AsgiBody, passage: Passage) -> None:
         gate, method, path = self._gate, scope["method"].upper(), scope["path"]
@@ -172,6 +173,16 @@ def middleware_limits(app: Any) -> Callable[[Target, str], list[Placed]]:
         return [placed for gate, own in gates for placed in gate.limits_on(route, method, own=own)]
 
     return limits_on
+
+
+def _handshake(scope: Scope) -> Scope:
+    """The scope of a WebSocket with the method of its handshake, which the application's functions may read."""
+    scope.setdefault("state", {})
+    return {**scope, "method": "GET"}
+
+
+async def _no_body() -> Message:
+    return {"type": "http.request"}
 
 
 def _serves_options(target: Target) -> bool:

@@ -69,12 +69,6 @@ class Target(NamedTuple):
         """The function or class that serves the route."""
         return getattr(self.source, "endpoint", None)
 
-    @property
-    def is_websocket(self) -> bool:
-        """True if the route serves no HTTP requests."""
-        kind: type = type(getattr(self.source, "original_route", self.source))
-        return has_class((kind,), "WebSocketRoute")
-
     def route(self) -> Route:
         """The framework-independent description."""
         if self.source is None:
