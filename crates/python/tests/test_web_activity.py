@@ -74,14 +74,14 @@ def test_a_row_selects_its_own_decisions_and_secrets_stay_hidden(api: httpx.Clie
         assert statuses(http, "GET /login", "GET /search", f"GET /search team={long}") == [200] * 3
 
     # A key that is too long for its label arrives as a hash, so its row is named after the endpoint.
-    assert rows(api)["search", 9] == (1, 0, [{"api_key": "(hidden)", "team": long}])
+    assert rows(api)["search", 9] == (1, 0, [{"api_key": "(hidden)", "ip": "127.0.0.1", "team": long}])
     activity = api.get("/v1/activity").json()
     login = next(limit for limit in activity["limits"] if limit["inline"]["route"].endswith("/login"))
     query = {"limit": login["name"], "inline": login["inline"]["id"]}
     (alone,) = api.get("/v1/activity", params=query).json()["limits"]
     assert (alone["total"]["allowed"], alone["keys"][0]["labels"]) == (1, {"api_key": "(hidden)", "team": "red"})
     (decision,) = api.get("/v1/decisions", params=query).json()["decisions"]
-    assert decision["labels"] == {"api_key": "(hidden)", "method": "GET", "team": "red"}
+    assert decision["labels"] == {"api_key": "(hidden)", "ip": "127.0.0.1", "method": "GET", "team": "red"}
     assert decision["limits"][0]["inline"] == query["inline"]
 
     guess = json.dumps([login["inline"]["route"], "", {"api_key": "hunter2", "team": "red"}])

@@ -72,3 +72,30 @@ def test_the_default_limits_of_wsgi_applications_group_too(endpoint: str) -> Non
     app.get("/x")(lambda: "")
     responses = [app.test_client().get("/x", environ_base={"REMOTE_ADDR": f"2001:db8::{last}"}) for last in (1, 2)]
     assert [response.status_code for response in responses] == [200, 429]
+
+
+def statuses_by_peer(app: flask.Flask, *visits: tuple[str, str]) -> list[int]:
+    """Sends requests from a peer, with an `X-Forwarded-For` unless it is empty."""
+    environments = [{"REMOTE_ADDR": peer, "HTTP_X_FORWARDED_FOR": forwarded} for peer, forwarded in visits]
+    return [app.test_client().get("/x", environ_base=each).status_code for each in environments]
+
+
+def test_the_cluster_sees_the_address_beside_other_labels(client: Client, endpoint: str) -> None:
+    client.put_limit(endpoint, prefix=endpoint, rate=0, except_={"ip": ["10.0.0.0/8", "192.0.2.0/24"]})
+    app = flask.Flask("site")
+    tollgate.flask.RateLimit(app, prefix=endpoint, identify=lambda: {"user": "ann"}, default_limits="3/hour")
+    app.get("/x")(lambda: "")
+
+    # Neither a forged header nor the address of a proxy exempts a visitor.
+    assert statuses_by_peer(app, ("203.0.113.9", "10.0.0.1"), ("10.0.0.1", "203.0.113.9")) == [429, 429]
+    # The user has one bucket for all addresses.
+    exempt = [("10.0.0.1", ""), ("192.0.2.1", "203.0.113.9"), ("192.0.2.2", ""), ("192.0.2.3", "")]
+    assert statuses_by_peer(app, *exempt) == [200, 200, 200, 429]
+
+
+def test_a_limit_by_ip_needs_no_such_label_from_identify(endpoint: str) -> None:
+    app = flask.Flask("site")
+    limiter = tollgate.flask.RateLimit(app, prefix=endpoint, identify=ClientAddress(["10.0.0.0/8"]))
+    app.get("/x")(limiter.limit({"rate": "1/hour", "by": "ip/64"}, identify=lambda: "ann")(lambda: ""))
+    visits = [("10.0.0.1", visitor) for visitor in ("192.0.2.1", "192.0.2.2", "192.0.2.1")]
+    assert statuses_by_peer(app, *visits) == [200, 200, 429]

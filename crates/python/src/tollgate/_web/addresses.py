@@ -5,7 +5,7 @@ from __future__ import annotations
 import ipaddress
 import re
 from collections.abc import Mapping, Sequence
-from typing import Any, Optional, Union
+from typing import Any, Callable, Optional, Union
 
 #: The address of a peer that has none, such as a proxy on a Unix socket.
 UNKNOWN = "unknown"
@@ -67,13 +67,29 @@ def is_address(identify: object) -> bool:
     return type(identify) is ClientAddress
 
 
-def visitor_address(identify: object, request: Any) -> dict[str, str]:
+def _names_proxies(identify: object) -> bool:
+    return is_address(identify) and identify is not PEER_ADDRESS
+
+
+def visitor_address(identify: Callable[[Any], dict[str, str]], request: Any) -> dict[str, str]:
     """Identifies an unknown visitor. `identify` is that of the middleware, which may name the proxies."""
-    if type(identify) is ClientAddress and identify is not PEER_ADDRESS:
+    if _names_proxies(identify):
         return identify(request)
     # A peer without an address is a proxy on a Unix socket.
     peer, forwarded = _peer_and_forwarded(request)
     return _PUBLIC_ADDRESS({"REMOTE_ADDR": peer if _parse(peer) else "127.0.0.1", "HTTP_X_FORWARDED_FOR": forwarded})
+
+
+def known_address(identify: Callable[[Any], dict[str, str]], request: Any) -> Optional[str]:
+    """The address of a caller whose labels lack `ip`. `identify` is as in `visitor_address`.
+
+    None behind a proxy that it does not name. A limit that exempts the proxy's network would exempt every visitor.
+    """
+    if _names_proxies(identify):
+        return identify(request)["ip"]
+    peer, forwarded = _peer_and_forwarded(request)
+    address = PEER_ADDRESS(request)
+    return address["ip"] if peer and (not forwarded or _PUBLIC_ADDRESS(request) == address) else None
 
 
 def _peer_and_forwarded(request: Any) -> tuple[str, str]:

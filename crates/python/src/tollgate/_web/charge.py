@@ -37,13 +37,15 @@ class Claim(NamedTuple):
     cost: Optional[int] = None
     #: True for the separate bucket of the requests that end before the replacements of the limit.
     is_unreached: bool = False
+    #: Stands in for a missing label `ip`. It selects a bucket only if the limit's `by` names it.
+    address: Optional[str] = None
 
     def key(self, rate: Rate) -> str:
         """The value of the label that selects the bucket."""
         limit = self.placed.limit
         # A client can invent methods, which must not give it new buckets.
         method = self.method if self.method in METHODS else "OTHER"
-        request = {"endpoint": self.endpoint, "labels": {"method": method, **self.labels}}
+        request = {"endpoint": self.endpoint, "labels": {"method": method, "ip": self.address, **self.labels}}
         entries = {name: name for name in rate.by} or {name: GROUPED.get(name, name) for name in sorted(self.labels)}
         caller = {name: label_value(request, entry) for name, entry in entries.items()}
         owner = f"{self.placed.owner} unreached" if self.is_unreached else "" if limit.scope else self.placed.owner
@@ -81,6 +83,9 @@ class Charge:
             cost = self._cost if claim.cost is None else claim.cost
             for rate in claim.rates if cost else ():
                 self._add(claim, rate, cost)
+        address = next((claim.address for claim in leading if claim.address), None)
+        if address and len(self._labels) < MAX_LABELS:
+            self._labels.setdefault("ip", valid_value(address))
         if len(self.documents) > MAX_RATES or len(self._labels) > MAX_LABELS:
             raise ValueError(
                 f"{self.endpoint}: a request can have {MAX_RATES} rates and {MAX_LABELS} labels, including `method` "

@@ -16,7 +16,7 @@ from tollgate._gate import Gate, Placed
 from tollgate._local_response import undecided
 from tollgate._memory.registry import registry
 from tollgate._rejections import token_advice
-from tollgate._web.addresses import visitor_address
+from tollgate._web.addresses import known_address, visitor_address
 from tollgate._web.callbacks import Callback, digest, is_http_error, labels_of, resolved
 from tollgate._web.charge import Charge, Claim, charges_of
 from tollgate._web.invocation import Invocation
@@ -86,7 +86,9 @@ class Arrival(NamedTuple):
 
     def claim(self, placed: Placed, labels: dict[str, str], rates: Sequence[Rate], cost: Optional[int]) -> Claim:
         """The claim of a limit whose functions have run."""
-        return Claim(placed, self.route.endpoint, self.route.effective_method(self.method), labels, rates, cost)
+        method = self.route.effective_method(self.method)
+        address = None if "ip" in labels else known_address(placed.gate.identify, self.request())
+        return Claim(placed, self.route.endpoint, method, labels, rates, cost, address=address)
 
 
 class _Reservation(NamedTuple):
