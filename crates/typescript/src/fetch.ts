@@ -11,6 +11,8 @@ import { Permit } from "./permit.js";
 type Awaitable<T> = T | Promise<T>;
 
 const REQUEST_OPTIONS = ["endpoint", "limit", "limits", "cost", "costs", "wait_ms"] as const;
+/** They mark the response of a Next.js `middleware.js` that lets the route run afterwards. Nothing reports its end. */
+const HANDOVER_HEADERS = ["x-middleware-next", "x-middleware-rewrite"];
 
 export interface RateLimitOptions<R extends Request = Request, C = void>
   extends Pick<AcquireRequest, (typeof REQUEST_OPTIONS)[number]>,
@@ -44,6 +46,8 @@ export function rateLimit<R extends Request = Request, C = void>(options: RateLi
   if (typeof identify !== "function")
     throw new UsageError("identify must be a function that returns a request's labels");
   const failures = new Failures({ fallback, onError });
+  const inline = [template.limit, ...(template.limits ?? [])];
+  const hasOwnPermits = inline.some((limit) => limit?.algorithm === "concurrency" && !limit.shadow);
 
   return async (request, next, context) => {
     const labels = await labelsOf(identify, request, context).catch((error) => {
@@ -68,7 +72,17 @@ export function rateLimit<R extends Request = Request, C = void>(options: RateLi
     if (!reservation) return respond();
 
     const actuals = { requests: template.cost ?? 1, ...template.costs };
-    return new Permit(client, failures, { reservation, actuals }, decision.ttl_ms).holdDuring(request, respond);
+    const permit = new Permit(client, failures, { reservation, actuals }, decision.ttl_ms);
+    const response = await permit.holdDuring(request, respond);
+    if (HANDOVER_HEADERS.some((name) => response.headers.has(name))) {
+      const error = new UsageError(
+        `the concurrency limit of ${template.endpoint} ends before the route runs: call it in the route handler`,
+      );
+      failures.report(error);
+      // A limit that an operator adds to the cluster must not fail every request.
+      if (hasOwnPermits) throw error;
+    }
+    return response;
   };
 }
 

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { getRequestListener } from "@hono/node-server";
 import { Hono } from "hono";
+import { NextResponse } from "next/server.js";
 import { UnavailableError } from "tollgate";
 import { rateLimit } from "tollgate/fetch";
 import { inTurn, listen, statuses, until, visit } from "./harness/network.js";
@@ -251,4 +252,17 @@ test("a node accepts the renewal", async (t) => {
       .then(ok),
   );
   assert.ok((await renew.mock.calls[0].result).ttl_ms > 3_000_000);
+});
+
+test("a permit cannot be handed over to a Next.js route", async () => {
+  const body = JSON.stringify({ match: { endpoint: "configured-permit" }, ...permits(1) });
+  assert.equal((await fetch(`${node.url}/v1/limits/handover`, { method: "PUT", body })).status, 201);
+  const errors = [];
+  const onError = (error) => errors.push(error.name);
+  for (const next of [() => NextResponse.next(), () => NextResponse.rewrite("http://127.0.0.1/other")]) {
+    await assert.rejects(limiter("handover", { limit: permits(1), onError })(get(), next), /in the route handler/);
+    assert.equal((await limiter("configured-permit", { onError })(get(), next)).status, 200);
+    assert.equal((await limiter("handover", { limit: daily(2), onError })(get(), next)).status, 200);
+  }
+  assert.deepEqual(errors, Array(4).fill("UsageError"));
 });
