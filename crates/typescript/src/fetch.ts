@@ -4,7 +4,7 @@ import type { AcquireRequest, Decision } from "./api.js";
 import { Client } from "./client.js";
 import { UnavailableError, UsageError } from "./errors.js";
 import { FAILURE_OPTIONS, type FailureOptions, Failures } from "./failures.js";
-import { type Identify, labelsOf } from "./identify.js";
+import { type Identify, labelsOf, withCaller } from "./identify.js";
 import { checkKnown, checkName } from "./options.js";
 import { Permit } from "./permit.js";
 
@@ -58,7 +58,7 @@ export function rateLimit<R extends Request = Request, C = void>(options: RateLi
     try {
       // Only a queued request is worth cancelling: cancelling closes the connection and can strand a permit.
       const signal = template.wait_ms ? request.signal : undefined;
-      decision = await client.acquire({ ...template, labels }, { signal });
+      decision = await client.acquire(withCaller(template, labels, request.method), { signal });
     } catch (error) {
       if (request.signal.aborted) throw error;
       if (failures.allows(error)) return next();

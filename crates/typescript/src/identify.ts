@@ -1,5 +1,6 @@
 /** Runs the middleware's `identify`, and checks its labels. */
 
+import type { AcquireRequest } from "./api.js";
 import { UsageError } from "./errors.js";
 import { callerText, labelValue } from "./label.js";
 
@@ -8,6 +9,8 @@ type Labels = Record<string, string | number | boolean | null | undefined>;
 export type Identify<R, C> = (request: R, context: C) => Labels | Promise<Labels>;
 
 const BODY_READERS = ["arrayBuffer", "blob", "bytes", "formData", "json", "text"] as const;
+/** The most labels that a node accepts in a request. */
+const MAX_LABELS = 16;
 
 /** Returns valid labels. A missing one is an error, because all callers that lack it would share a bucket. */
 export async function labelsOf<R extends Request, C>(
@@ -26,6 +29,21 @@ export async function labelsOf<R extends Request, C>(
     valid.push([name, await labelValue(text)]);
   }
   return Object.fromEntries(valid);
+}
+
+/** Adds the caller's labels, and `method` for the cluster's limits. An inline limit without `by` ignores the method. */
+export function withCaller(template: AcquireRequest, labels: Record<string, string>, method: string): AcquireRequest {
+  const by = Object.keys(labels);
+  if (by.length >= MAX_LABELS) return { ...template, labels };
+
+  const keyed = (limit: NonNullable<AcquireRequest["limit"]>) => (limit.by?.length ? limit : { ...limit, by });
+  return {
+    ...template,
+    // Hono and Next.js serve HEAD with the handler for GET.
+    labels: { method: method === "HEAD" ? "GET" : method, ...labels },
+    ...(template.limit && { limit: keyed(template.limit) }),
+    ...(template.limits && { limits: template.limits.map(keyed) }),
+  };
 }
 
 /**

@@ -266,3 +266,15 @@ test("a permit cannot be handed over to a Next.js route", async () => {
   }
   assert.deepEqual(errors, Array(4).fill("UsageError"));
 });
+
+test("configured limits see the method, and an inline limit has one bucket for all methods", async () => {
+  const body = JSON.stringify({ match: { endpoint: "methods", method: "GET" }, rate: 1, per: "1d" });
+  assert.equal((await fetch(`${node.url}/v1/limits/methods`, { method: "PUT", body })).status, 201);
+  const seen = (limit, methods) => inTurn(methods, async (method) => (await limit(get({ method }), ok)).status);
+  assert.deepEqual(await seen(limiter("methods", { onError() {} }), ["GET", "HEAD", "POST"]), [200, 429, 200]);
+  for (const options of [{ limit: daily(1, "one") }, { limits: [daily(1, "list")] }]) {
+    assert.deepEqual(await seen(limiter("any-method", options), ["GET", "POST"]), [200, 429]);
+  }
+  const byMethod = limiter("each-method", { limit: { ...daily(1), by: "method" } });
+  assert.deepEqual(await seen(byMethod, ["GET", "POST", "POST"]), [200, 200, 429]);
+});
