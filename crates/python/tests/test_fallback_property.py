@@ -96,7 +96,7 @@ class History:
         bucket.permits["others"] = free - available, now + PERIOD
 
         def wait_ms(units: int) -> int:
-            return 1000 * PERIOD * (CAPACITY if LIMITS[bucket.name].algorithm else units - remaining) // CAPACITY
+            return 1000 * PERIOD * (units - remaining if bucket.name == "bucket" else CAPACITY) // CAPACITY
 
         retry_ms = 0 if is_allowed else wait_ms(cost)
         state = LimitAnswer(is_allowed, CAPACITY, bucket.name, remaining, wait_ms(CAPACITY), 0, retry_ms)
