@@ -212,7 +212,10 @@ impl Leader {
             usage.reset(granted, from.key);
             self.resets.note_move(from, Reset { at: now, until: granted.counts_until(now) });
         }
-        self.inline_limits.locations.insert(to.key, Location { limit: to.limit, since: now.plus(1) });
+
+        // The moving request keeps its receipt. Had the bucket left this table at this instant, a record would say so.
+        let since = now.max(self.resets.moves_known_since());
+        self.inline_limits.locations.insert(to.key, Location { limit: to.limit, since });
     }
 
     /// Returns where a bucket's usage is stored. An inline bucket stays in the table of its last request's parameters.

@@ -219,3 +219,22 @@ fn an_inline_limit_without_requests_is_removed() {
     assert_eq!(shard.state.algorithm(id), None);
     assert_eq!(take(&mut shard, key(1), per_hour(10), 4), (true, 6));
 }
+
+#[test]
+fn only_the_receipts_from_before_a_move_are_void() {
+    for limit in [per_hour, window] {
+        for (bursts, expected) in [(&[20, 30][..], &[0, 4][..]), (&[20, 30, 20], &[0, 0, 0])] {
+            let mut shard = Shard::of(per_hour(1), at(SECOND));
+            let mut reserve = |burst: &u64| {
+                let (bucket, inline) = (BucketId::new(LimitId::inline(&limit(*burst)), key(1)), Some(limit(*burst)));
+                match shard.decide(AcquireInput { bucket, cost: 4, inline, ..one_unit(key(1)) }).0 {
+                    Decision::Admitted(_, receipt) => receipt,
+                    other => panic!("{other:?}"),
+                }
+            };
+            let receipts: Vec<_> = bursts.iter().map(&mut reserve).collect();
+            let refunds = receipts.iter().map(|receipt| shard.leader.give_back(&shard.state, at(SECOND), receipt, 4));
+            assert_eq!(Vec::from_iter(refunds), expected, "{:?} at one instant", limit(1));
+        }
+    }
+}
