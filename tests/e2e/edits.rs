@@ -126,10 +126,14 @@ async fn a_list_of_limits_or_tokens_is_one_log_entry() {
         assert!(node.get(&format!("/v1/{key}")).await.body[key].as_array().expect("a list").len() >= 2_000);
 
         // The entries of one change have one time.
-        let audit = node.get("/v1/audit?count=1000").await.body;
+        let audit = node.get("/v1/audit?limit=1000").await.body;
         let times: Vec<_> = audit["entries"].as_array().expect("entries").iter().map(|it| &it["at_ms"]).collect();
         assert!(times.len() == 1_000 && times.iter().all(|time| time.is_u64() && *time == times[0]), "{key}");
     }
+
+    let backup = json!({"limits": [limit(2_000)], "tokens": Vec::from_iter((2_000..10_001).map(token))});
+    assert_eq!(node.post("/v1/restore", backup).await.status, 409);
+    assert_eq!(node.get("/v1/limits/l2000").await.status, 404, "a backup with too many tokens changes nothing");
 }
 
 #[tokio::test]

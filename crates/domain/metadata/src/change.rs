@@ -14,7 +14,7 @@ pub enum ChangeError {
     #[error("no such limit")]
     UnknownLimit,
     /// The cluster has the maximum number of limits.
-    #[error("the cluster has reached the maximum of {MAX_LIMITS} limits")]
+    #[error("the cluster would exceed its maximum of {MAX_LIMITS} limits")]
     TooManyLimits,
     /// No node has this id.
     #[error("no such node")]
@@ -53,7 +53,7 @@ pub enum ChangeError {
     #[error("no such token")]
     UnknownToken,
     /// The cluster has the maximum number of tokens.
-    #[error("the cluster has reached the maximum of {MAX_TOKENS} tokens")]
+    #[error("the cluster would exceed its maximum of {MAX_TOKENS} tokens")]
     TooManyTokens,
     /// No provider has this id.
     #[error("no such provider")]

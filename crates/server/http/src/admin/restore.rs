@@ -89,6 +89,9 @@ pub(crate) async fn post(
     if present.limits.len() + new_limits > MAX_LIMITS {
         return Err(change_problem(&ChangeError::TooManyLimits).into());
     }
+    if !reissue::fit(&tokens, &present) {
+        return Err(change_problem(&ChangeError::TooManyTokens).into());
+    }
     if catalog.providers().len() + new_providers > MAX_PROVIDERS || catalog.routes().len() + new_routes > MAX_ROUTES {
         return Err(change_problem(&ChangeError::TooManyProviders).into());
     }

@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 
 use tollgate_api::{FieldError, Problem, RestoreAnswer, TokenAnswer, TokenRequest, TokenScope};
 use tollgate_api_service::ApiService;
-use tollgate_auth::{Credential, Scope, Token};
-use tollgate_node::{ChangeError, Node};
+use tollgate_auth::{Credential, MAX_TOKENS, Scope, Token};
+use tollgate_node::{ChangeError, Definitions, Node};
 
 use crate::admin::backup::CLOSED_ID;
 use crate::admin::{backup, tokens};
@@ -45,6 +45,29 @@ impl NewToken {
     }
 }
 
+/// Returns whether the cluster has the capacity for the tokens that it lacks. Expired ones make way.
+pub(super) fn fit(wanted: &[NewToken], present: &Definitions) -> bool {
+    let is_missing = missing(wanted, present);
+    let new = wanted.iter().filter(|new| is_missing(new)).map(|new| &new.token);
+    let all = present.tokens.iter().map(|(_, token)| token).chain(new);
+    all.filter(|token| is_live(token, present)).count() <= MAX_TOKENS
+}
+
+fn is_live(token: &Token, present: &Definitions) -> bool {
+    token.expires_ms.is_none_or(|end| end > present.at_ms)
+}
+
+/// Returns a function that tells whether the cluster lacks one of the `wanted` tokens.
+fn missing<'a>(wanted: &[NewToken], present: &'a Definitions) -> impl Fn(&NewToken) -> bool + use<'a> {
+    // A token that was restored before may have another ID, but has the same name and creation time.
+    let ids: BTreeSet<_> = wanted.iter().map(|new| new.id.as_str()).collect();
+    let others = present.tokens.iter().filter(|(id, _)| !ids.contains(id));
+    let others: BTreeSet<_> = others.map(|(_, token)| (token.name.clone(), token.created_ms)).collect();
+    move |NewToken { id, token, .. }| {
+        !present.tokens.has(id) && !others.contains(&(token.name.clone(), token.created_ms))
+    }
+}
+
 /// Adds the tokens, and returns those that no concurrent restore has added first.
 async fn add(node: &Node, mut wanted: Vec<NewToken>) -> Result<Vec<NewToken>, Problem> {
     let entries: Vec<_> = wanted.iter().map(|new| (new.id.clone(), new.token.clone())).collect();
@@ -76,16 +99,11 @@ pub(super) async fn issue(
 ) -> Result<(), Problem> {
     let (node, present) = (api_service.node(), backup::definitions(api_service)?);
 
-    let is_live = |token: &Token| token.expires_ms.is_none_or(|end| end > present.at_ms);
+    let is_live = |token: &Token| is_live(token, &present);
     let was_closed = wanted.iter().any(|new| new.token.scopes.allow(Scope::Admin));
 
-    // A token that was restored before may have another ID, but has the same name and creation time.
-    let ids: BTreeSet<_> = wanted.iter().map(|new| new.id.as_str()).collect();
-    let others = present.tokens.iter().filter(|(id, _)| !ids.contains(id));
-    let others: BTreeSet<_> = others.map(|(_, token)| (token.name.clone(), token.created_ms)).collect();
-    wanted.retain(|NewToken { id, token, .. }| {
-        !present.tokens.has(id) && !others.contains(&(token.name.clone(), token.created_ms))
-    });
+    let is_missing = missing(&wanted, &present);
+    wanted.retain(is_missing);
     let expired: Vec<NewToken> = wanted.extract_if(.., |new| !is_live(&new.token)).collect();
 
     // Restore admin tokens last: the first one disables anonymous access, which would block a retry.
