@@ -80,10 +80,10 @@ async fn put_says_how_many_recent_requests_match_or_names_the_near_miss() {
         let text = with_file(&node, "limits put", &format!("{{name: s, {fields}, rate: 0}}"), 0);
         assert!(text.contains("matches none") && !text.contains("near miss") && !text.contains("hunter2"), "{text}");
     }
-    let text = with_file(&node, "limits put", "{name: s, by: usr, rate: 9/hour}", 0);
+    let text = with_file(&node, "limits put --force", "{name: s, by: usr, rate: 9/hour}", 0);
     assert_has(&text, &["matches 5 of the 5", "warning: by: no matching request has the label \"usr\""]);
 
-    let printed = with_file(&node, "--json limits put", "{name: s, by: user, rate: 9/hour}", 0);
+    let printed = with_file(&node, "--json limits put --force", "{name: s, by: user, rate: 9/hour}", 0);
     assert_eq!(serde_json::from_str::<Value>(&printed).expect("only JSON"), node.get("/v1/limits/s").await.body);
 }
 

@@ -226,7 +226,7 @@ pub enum LimitsCommand {
         /// Name of the limit
         name: String,
     },
-    /// Create or replace limits from a file
+    /// Create or edit limits from a file
     ///
     /// The change applies from the next decision. The output says how many recent requests each limit matches.
     ///

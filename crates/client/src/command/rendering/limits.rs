@@ -137,8 +137,10 @@ fn sharing(limit: &LimitDocument) -> String {
 
 /// Names each field besides the rate that differs between two stored forms of a limit.
 pub(crate) fn changes(before: &LimitDocument, after: &LimitDocument) -> Vec<String> {
+    // A ban hides whether its burst is the default.
+    let has_ban = before.is_ban() || after.is_ban();
     let fields = |limit: &LimitDocument| {
-        let burst_limit = limit.burst_limit.filter(|burst| ![0, *burst].contains(&units(limit)));
+        let burst_limit = limit.burst_limit.filter(|burst| !has_ban && *burst != units(limit));
         let rest = LimitDocument { requests_per_minute: None, rate: None, per: None, source: None, ..limit.clone() };
         serde_json::to_value(LimitDocument { burst_limit, ..rest }).expect("API types serialize")
     };

@@ -101,7 +101,7 @@ impl Node {
 
         // A file dated in the future would make all later edits look old.
         file.modified_ms = file.modified_ms.map(|modified_ms| modified_ms.min(self.environment.clock.wall_ms()));
-        let author = configuration_author(self.me);
+        let (author, before) = (configuration_author(self.me), self.limits());
         let applied = acting_for(author, self.changes.change(Change::ApplyFile(self.me, file))).await;
         self.file.is_deferred.fetch_and(matches!(applied, Err(ChangeError::Unavailable(_))), Ordering::Relaxed);
         let is_stale = applied == Err(ChangeError::Superseded);
@@ -113,8 +113,12 @@ impl Node {
         }
 
         applied?;
-        for limit in removed.iter().filter(|name| self.limits().get(name.as_str()).is_none()) {
-            tracing::info!(%limit, "removed a limit that the configuration no longer has");
+        let after = self.limits();
+        for limit in removed.iter().filter(|name| after.get(name.as_str()).is_none()) {
+            match before.get(limit.as_str()).and_then(|(id, _)| after.with_id(id)) {
+                Some(new) => tracing::info!(%limit, to = %new.name, "renamed a limit, which keeps its usage"),
+                None => tracing::info!(%limit, "removed a limit that the configuration no longer has"),
+            }
         }
         for limit in first_limits
             .iter()
