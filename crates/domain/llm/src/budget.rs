@@ -6,7 +6,7 @@ use tollgate_limiter::{Algorithm, BUDGET_UNITS, COST_UNIT, Limit, UnitCost};
 
 use crate::{MODEL_LABEL, PROVIDER_LABEL, ROUTE_LABEL, Tariff};
 
-/// Maximum wait for a caller's own rate limit.
+/// Maximum wait for a window, or for a caller's own token bucket.
 const LONGEST_OWN_WAIT: Duration = Duration::from_secs(2);
 
 /// The smallest output cap that all APIs accept.
@@ -20,11 +20,13 @@ const CAP_SHARE: u64 = 4;
 pub fn may_queue(limit: &Limit, wait: Duration) -> bool {
     let labels = || limit.selectors.iter().map(|selector| &selector.label).chain(&limit.by).map(String::as_str);
     let is_own = labels().any(|label| !["endpoint", PROVIDER_LABEL, MODEL_LABEL, ROUTE_LABEL].contains(&label));
-    if limit.is_quota() {
-        return !is_own && labels().any(|label| label == PROVIDER_LABEL);
-    }
-    let is_a_queue = matches!(limit.algorithm, Algorithm::LeakyBucket(_) | Algorithm::Concurrency { .. });
-    !is_own || is_a_queue || wait <= LONGEST_OWN_WAIT
+    let is_providers = !is_own && labels().any(|label| label == PROVIDER_LABEL);
+    let is_a_queue = match limit.algorithm {
+        Algorithm::LeakyBucket(_) | Algorithm::Concurrency { .. } => true,
+        Algorithm::TokenBucket(_) => !is_own,
+        Algorithm::SlidingWindow(_) | Algorithm::FixedWindow(..) => false,
+    };
+    is_providers || !limit.is_quota() && (is_a_queue || wait <= LONGEST_OWN_WAIT)
 }
 
 /// The tokens and money that a call reserves or is charged.
@@ -143,7 +145,7 @@ mod tests {
             (window(3_600), "provider", 50, true),
             (window(60), "team", 1, true),
             (window(60), "team", 30, false),
-            (window(60), "model", 30, true),
+            (window(60), "model", 30, false),
             (bucket(60), "team", 1, true),
             (bucket(60), "team", 30, false),
             (bucket(60), "model", 30, true),
