@@ -74,7 +74,7 @@ fn a_new_default_for_on_unavailable_undoes_no_api_change() {
 
     let with = |on_unavailable, name, burst| Limit { on_unavailable, ..limit(name, burst) };
     let file_with = |default| file(1, &["a", "b", "c", "d"].map(|name| with(default, name, 1)));
-    let mut state = ClusterState::default();
+    let mut state = founded([1]);
     for command in [file_with(Local), put(with(Local, "b", 5)), put(with(Allow, "c", 1)), delete("d"), file_with(Error)]
     {
         state.apply(&command);

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use tollgate_api_service::TOKEN_LABEL;
-use tollgate_limiter::{Algorithm, Limit, LimitName, Region};
+use tollgate_limiter::{Algorithm, Limit, Region};
 use tollgate_node::{AuditEntry, AuditEvent, BucketCorrection, BucketName};
 
 /// The past of one bucket. Times are Unix milliseconds.
@@ -31,15 +31,19 @@ impl BucketHistory {
         let (mut history, mut tokens) =
             (Self { complete_since_ms: evicted_until_ms, ..Self::default() }, BTreeSet::new());
 
-        // Each entry has the name that the limit had at its time.
-        let mut limit = limit.clone();
-        for (old, new) in entries.iter().rev().filter_map(|entry| rename(&entry.event)) {
-            if *new == limit.name {
-                limit.name = old.clone();
+        // Each entry is about the name that the limit had before it.
+        let names = entries.iter().rev().scan(&limit.name, |name, entry| {
+            if let AuditEvent::Limit { name: new, before: Some(before), .. } = &entry.event
+                && new == *name
+            {
+                *name = &before.name;
             }
-        }
+            Some(*name)
+        });
+        let (mut names, mut limit) = (Vec::from_iter(names), limit.clone());
 
-        for AuditEntry { at_ms, event, .. } in entries {
+        for AuditEntry { at_ms, event, .. } in &entries {
+            limit.name.clone_from(names.pop().expect("each entry has a name"));
             let emptied = Self { emptied_ms: Some(*at_ms), complete_since_ms: Some(*at_ms), freed: 0 };
             match event {
                 AuditEvent::TokenMade(_, name, _) => drop(tokens.insert(name.as_str())),
@@ -58,9 +62,6 @@ impl BucketHistory {
                 }
                 _ => {}
             }
-            if let Some((_, new)) = rename(event).filter(|(old, _)| **old == limit.name) {
-                limit.name = new.clone();
-            }
         }
         history
     }
@@ -71,12 +72,6 @@ impl BucketHistory {
         // Beyond what operators have added, a reconciliation frees only reservations that the ledger never had.
         self.freed = if ledger.is_some() { freed.min(self.freed.max(0)) } else { freed };
     }
-}
-
-/// Returns the old and the new name, if the event renamed a limit.
-fn rename(event: &AuditEvent) -> Option<(&LimitName, &LimitName)> {
-    let AuditEvent::Limit { name, before: Some(before), .. } = event else { return None };
-    (before.name != *name).then_some((&before.name, name))
 }
 
 /// Returns whether a limit counts only the calls of tokens that are not among the earlier `tokens`.
@@ -110,6 +105,7 @@ fn is_same(limit: &Limit, one: &BucketName, other: &BucketName) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use tollgate_limiter::LimitName;
     use tollgate_node::Author;
 
     use super::*;
