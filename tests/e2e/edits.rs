@@ -116,7 +116,7 @@ async fn an_edit_that_resets_the_usage_is_announced_and_needs_force() {
 #[tokio::test]
 async fn a_list_of_limits_or_tokens_is_one_log_entry() {
     let node = Node::start();
-    let token = |number: usize| json!({"id": format!("{number:012}"), "name": format!("t{number}"), "scopes": ["read"], "created_ms": 1});
+    let token = |number: usize| json!({"id": format!("{number:012}"), "name": format!("t{number}"), "scopes": ["read"], "prefixes": [], "labels": {}, "created_ms": 1});
     let limit =
         |number: usize| json!({"name": format!("l{number}"), "match": {"user": number.to_string()}, "rate": "5/day"});
     for (key, list) in [("limits", Vec::from_iter((0..2_000).map(limit))), ("tokens", (0..2_000).map(token).collect())]
