@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use tollgate_alerts::traffic::{TrafficKey, TrafficReport};
-use tollgate_limiter::Limit;
+use tollgate_limiter::{Grouping, Limit};
 use tollgate_node::{Request, VerdictView};
 
 use crate::denials::{append, sampled_weight};
@@ -171,7 +171,7 @@ impl<'a> RequestKey<'a> {
         let implied = request.labels.iter().filter(move |(name, _)| {
             is_inline && (limit.by.is_empty() || limit.selectors.iter().any(|selector| selector.label == **name))
         });
-        by.chain(implied.map(|(name, value)| (&**name, Cow::Borrowed(&**value))))
+        by.chain(implied.map(|(name, value)| (&**name, Grouping::new(name).normalised(value))))
     }
 
     /// Returns the key's hash, or `None` if no label selects the bucket.
