@@ -1,6 +1,6 @@
 //! Pins what is stored of a limit: its fields and its keys. Never rewrite these constants.
 
-use tollgate_limiter::{Key, Limit, LimitName, Region};
+use tollgate_limiter::{Key, Limit, LimitId, LimitName, Region};
 use tollgate_node::{decode, encode};
 
 /// A limit with every field, as cluster version 21 stores it.
@@ -13,8 +13,12 @@ const LIMIT: &str = concat!(
     r#""slices":{"max_permille":100,"ttl_ns":8}}"#,
 );
 
+/// The end of that limit, with the fields of one that has been edited or has a default algorithm.
+const EDITED: &str = r#""ttl_ns":8},"is_default_window":true,"origin":{"name":"b","labels":["org"],"unit":null}"#;
+
 /// Parts of that limit, each with the other values that it can have.
-const VARIANTS: [(&str, &[&str]); 3] = [
+const VARIANTS: [(&str, &[&str]); 4] = [
+    (r#""ttl_ns":8}"#, &[EDITED]),
     (r#""Eventual""#, &[r#""Exact""#]),
     (r#""Deny""#, &[r#""Local""#, r#""Allow""#]),
     (
@@ -46,4 +50,13 @@ fn the_key_of_a_regional_bucket_is_stable() {
     let region = Region::new("eu", &[4, 5, 6], 12).expect("a region");
     assert_eq!(format!("{:?}", region.place(key)), "Key(71c884ad802b784975319aa7d058990e)");
     assert_eq!(Region::default().place(key), key);
+}
+
+#[test]
+fn the_key_of_an_edited_limit_is_stable() {
+    let limit: Limit = decode(&encode(&LIMIT.replace(r#""ttl_ns":8}"#, EDITED))).expect("a stored limit");
+    assert_eq!(
+        format!("{:?}", limit.key_with_id(LimitId(0), "app", |_| Some("42"))),
+        "Key(bd4f6dee4e1ea2d3c69ec586f2d7cdbb)"
+    );
 }

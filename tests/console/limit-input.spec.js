@@ -49,7 +49,9 @@ test("a condition is read as the configuration file reads a list", async ({ page
   await input(page, "Condition value 1").fill("a");
   await input(page, "Count separately by").fill("[user, ip/64]");
   await input(page, "Replaces").fill('["base"]');
-  await save(page);
+  await press(page, "Save changes");
+  await press(page, "Save and reset");
+  await expect(page).not.toHaveURL(/edit=/);
   expect(await node.get("/v1/limits/listed")).toMatchObject({ by: ["user", "ip/64"], replaces: ["base"] });
 });
 

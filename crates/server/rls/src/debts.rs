@@ -172,7 +172,7 @@ impl Debts {
         }
     }
 
-    /// Ends the pace for good, and waits until no debt is left.
+    /// Stops pacing the writes, and waits until all debts are written.
     pub(crate) async fn flush(&self) {
         self.is_flushing.send_replace(true);
         while !self.pending.lock().is_empty() {
