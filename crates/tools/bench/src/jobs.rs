@@ -84,7 +84,7 @@ pub(crate) fn distinct(name: &str, count: usize, bytes: usize) -> Vec<String> {
 
 /// Adds the provider and a queue whose messages it answers.
 pub(crate) fn prepare_queue(node: &Server, provider: &Server, limits: &Value) -> Result<()> {
-    register_provider(node, provider, limits)?;
+    register_provider(node, provider, limits, &json!({}))?;
     ask(node.address(), "POST", "/v1/queues", r#"{"name": "bulk", "model": "example"}"#).map(drop)
 }
 

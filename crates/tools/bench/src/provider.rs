@@ -22,8 +22,10 @@ pub(crate) fn unreachable_limits() -> Value {
 }
 
 /// Registers the provider with a node.
-pub(crate) fn register_provider(node: &Server, provider: &Server, limits: &Value) -> Result<()> {
+pub(crate) fn register_provider(node: &Server, provider: &Server, limits: &Value, prices: &Value) -> Result<()> {
     let base_url = format!("http://{}/v1", provider.address());
-    let document = json!({"id": "example", "kind": "openai_compatible", "base_url": base_url, "limits": limits});
+    let document = json!({
+        "id": "example", "kind": "openai_compatible", "base_url": base_url, "limits": limits, "prices": prices,
+    });
     ask(node.address(), "POST", "/v1/providers", &document.to_string()).map(drop)
 }

@@ -1,6 +1,7 @@
 //! Workloads, the servers that run them, and the load generator, which validates every response.
 
 pub(crate) mod access_log;
+pub(crate) mod budget;
 pub(crate) mod failures;
 pub(crate) mod generator;
 pub(crate) mod keys;

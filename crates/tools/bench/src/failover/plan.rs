@@ -28,6 +28,7 @@ pub(super) const LIMIT: Limit = Limit {
     rate: QUOTA,
     period_seconds: 86_400,
     has_slices: false,
+    max_loss: None,
 };
 
 /// An open loop: each request is sent when it is due, however many others are in flight.

@@ -12,7 +12,7 @@ use crate::traffic::redis_peer::{self, Durability};
 use crate::traffic::sample::Sample;
 use crate::traffic::visitors::Visitors;
 use crate::traffic::workload::{Call, Workload};
-use crate::traffic::{generator, servers};
+use crate::traffic::{budget, generator, servers};
 
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub(super) enum Contender {
@@ -43,8 +43,8 @@ impl Setup {
 
     pub(super) fn measure(&self, row: &Row, contender: Contender) -> Result<Sample> {
         let mut workload = row.workload;
-        if let Users::Visitors(visitors) = &mut workload.users {
-            *visitors = Some(self.visitors);
+        if let Users::Visitors { log, .. } = &mut workload.users {
+            *log = Some(self.visitors);
         }
         match contender {
             Contender::Tollgate => self.tollgate(&self.binary, &workload),
@@ -57,11 +57,17 @@ impl Setup {
         // All contenders call the same build of the provider.
         let (_provider, deployment) =
             servers::provider_and_tollgate(&self.binary, binary, workload, workload.config())?;
-        if workload.call != Call::Python {
-            return generator::measure(&deployment, workload, self.seconds);
+        let node = deployment.servers[0].address();
+        if workload.call == Call::Python {
+            generator::wait_until_ready(&deployment)?;
+            return self.python(&format!("http://{node}"), workload);
         }
-        generator::wait_until_ready(&deployment)?;
-        self.python(&format!("http://{}", deployment.servers[0].address()), workload)
+
+        let sample = generator::measure(&deployment, workload, self.seconds)?;
+        if let Some(limit) = workload.budget() {
+            budget::ensure_charged(node, limit, sample.decisions)?;
+        }
+        Ok(sample)
     }
 
     fn peer(&self, peer: Peer, workload: &Workload) -> Result<Sample> {

@@ -35,6 +35,7 @@ pub(crate) const LIVE: Limit = Limit {
     rate: 1,
     period_seconds: 3_600,
     has_slices: false,
+    max_loss: None,
 };
 
 /// A window that outlasts a run, and that no run exhausts.

@@ -13,8 +13,13 @@ pub(crate) enum Users {
     Zipf(u32),
     /// A new user for each request.
     Distinct,
-    /// The visitors of a web site, in their order. `None` stands for the generated ones.
-    Visitors(Option<&'static Visitors>),
+    /// The visitors of a web site, in their order.
+    Visitors {
+        /// `None` stands for the generated ones.
+        log: Option<&'static Visitors>,
+        /// Copies of the log that take turns. With many, a visitor's requests lie apart, as on a busy site.
+        copies: u64,
+    },
 }
 
 /// The users of successive requests. The seed is fixed, so every contender gets the same sequence.
@@ -41,7 +46,7 @@ impl Keys {
         self.drawn += 1;
         match self.users {
             Users::Distinct => index,
-            Users::Visitors(visitors) => visitors.unwrap_or_else(Visitors::generated).user(index),
+            Users::Visitors { log, copies } => log.unwrap_or_else(Visitors::generated).interleaved_user(index, copies),
             Users::Warm(count) if index < count.into() => index,
             Users::Warm(count) | Users::Uniform(count) => self.random.u32(..count).into(),
             Users::Zipf(count) => {

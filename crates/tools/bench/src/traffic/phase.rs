@@ -32,10 +32,10 @@ impl Phase {
         }
         let per_second: u64 = match workload.users {
             Users::Warm(_) | Users::Distinct => return Self::timed(Duration::from_secs(seconds)),
-            Users::Visitors(_) if workload.call == Call::Python => return Self::counted(seconds * 500),
+            Users::Visitors { .. } if workload.call == Call::Python => return Self::counted(seconds * 500),
             Users::Uniform(_) | Users::Zipf(_) => 40_000,
-            Users::Visitors(_) if workload.nodes() > 1 => 5_000,
-            Users::Visitors(_) => 10_000,
+            Users::Visitors { .. } if workload.nodes() > 1 => 5_000,
+            Users::Visitors { .. } => 10_000,
         };
         Self::counted(seconds * per_second.max(REQUESTS_PER_CONNECTION_AND_SECOND * workload.connections() as u64))
     }

@@ -10,6 +10,10 @@ use super::workload::{Call, ENDPOINT, Limit, Workload};
 const ACQUIRE: &str = "/v1/acquire";
 const ACQUIRE_MANY: &str = "/v1/acquire_many";
 
+/// The model of a [`completion`], and the length of its output.
+pub(super) const MODEL: &str = "example";
+pub(super) const COMPLETION_TOKENS: u64 = 200;
+
 /// The script of [`counter_script`], and its SHA-1 digest.
 pub(super) const COUNTER_SCRIPT: &str = include_str!("counter.lua");
 pub(super) const COUNTER_DIGEST: &str = "59a23c0ade61ba0d84583bfd9a47fe8a7f682fe1";
@@ -63,12 +67,19 @@ pub(crate) fn forward_auth() -> Request {
     Request { template: Template::new(head.into_bytes()), response: Format::ForwardAuth }
 }
 
-/// A chat completion of 200 tokens. The number in the prompt prevents caching and coalescing.
+/// A chat completion. The number in the prompt prevents caching and coalescing.
+///
+/// That number never repeats, but the users of a budget return, so they take the digits of an organization.
 pub(super) fn completion(path: &str, workload: &Workload) -> Request {
     const LINE: &str = "\nA limit admits a request if its bucket has enough units, and denies it otherwise.";
     let lines = if let Call::Completion { context_bytes } = workload.call { context_bytes / LINE.len() } else { 0 };
-    let message = json!({"role": "user", "content": format!("/tokens 200\nQuestion {USER}{}", LINE.repeat(lines))});
-    post_json(path, &json!({"model": "example", "max_tokens": 200, "messages": [message]}), Format::Completion)
+    let prompt = format!("/tokens {COMPLETION_TOKENS}\nQuestion {USER}{}", LINE.repeat(lines));
+    let message = json!({"role": "user", "content": prompt});
+    let mut body = json!({"model": MODEL, "max_tokens": COMPLETION_TOKENS, "messages": [message]});
+    if workload.budget().is_some() {
+        body["user"] = json!(format!("user{ORG}"));
+    }
+    post_json(path, &body, Format::Completion)
 }
 
 pub(super) fn throttlecrab(workload: &Workload) -> Request {
@@ -126,7 +137,8 @@ pub(super) fn windows(workload: &Workload, digest: &str) -> Request {
 /// Calls `window_and_gcra.lua`, which Redis has loaded as `digest`.
 pub(super) fn window_and_gcra(workload: &Workload, digest: &str) -> Request {
     let [window, bucket] = workload.limits else { unreachable!("the script enforces two limits") };
-    let keys = format!("{} {}", key(window), key(bucket));
+    // Both limits may be keyed by the user.
+    let keys = format!("{} bucket:{}", key(window), key(bucket).replace(USER, SAME_USER));
     let command =
         format!("EVALSHA {digest} 2 {keys} {} {} {}", window.rate, window.period_seconds, gcra_parameters(bucket));
     pipeline(&command, workload.batch(), RedisReply::Granted)
@@ -186,7 +198,7 @@ fn encode(command: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::peers::rows::{BESIDE_GLOBAL, BUCKET, ONE, ROWS, THREE, TWO_WINDOWS};
+    use crate::peers::rows::{BESIDE_GLOBAL, BUCKET, LLM, LLM_WITH_BUDGET, MONTHLY, ONE, ROWS, THREE, TWO_WINDOWS};
 
     fn words(mut request: Request) -> String {
         let text = String::from_utf8_lossy(request.template.fill(|| 1_234));
@@ -205,9 +217,22 @@ mod tests {
         assert_eq!(words(counter_script(&ONE)), format!("EVALSHA {COUNTER_DIGEST} 1 user00001234 60000"));
         assert_eq!(words(throttle(&BUCKET)), "CL.THROTTLE user00001234 14 30 60");
         assert_eq!(words(gcra(&BUCKET, "x")), "EVALSHA x 1 user00001234 2000000 30000000");
-        assert_eq!(words(window_and_gcra(&BESIDE_GLOBAL, "x")), "EVALSHA x 2 user00001234 total 100 900 100 1000000");
+        assert_eq!(
+            words(window_and_gcra(&BESIDE_GLOBAL, "x")),
+            "EVALSHA x 2 user00001234 bucket:total 100 900 100 1000000"
+        );
+        assert_eq!(
+            words(window_and_gcra(&MONTHLY, "x")),
+            "EVALSHA x 2 user00001234 bucket:user00001234 1000 2592000 200000 1000000"
+        );
         let replicated = with_waitaof(windows(&TWO_WINDOWS, "x"));
         assert_eq!(words(replicated), "EVALSHA x 1 user00001234 200 86400 50 3600 WAITAOF 1 1 0");
+    }
+
+    #[test]
+    fn only_a_completion_with_a_budget_names_a_user() {
+        assert!(words(tollgate(&LLM_WITH_BUDGET)).contains(r#""user":"user34""#));
+        assert!(!words(tollgate(&LLM)).contains(r#""user":"#));
     }
 
     #[test]

@@ -11,6 +11,7 @@ use tempfile::TempDir;
 use tollgate_test_support::Authority;
 use xtask::prepare::target;
 
+use super::budget;
 use super::generator::TIMEOUT;
 use super::requests::{self, COUNTER_DIGEST, COUNTER_SCRIPT, Request};
 use super::transport::Transport;
@@ -86,7 +87,8 @@ pub(crate) fn provider_and_tollgate(
     let provider = workload.needs_provider().then(|| example_provider(provider_binary)).transpose()?;
     let deployment = tollgate(binary, workload, config)?;
     if let Some(provider) = &provider {
-        register_provider(&deployment.servers[0], provider, &unreachable_limits())?;
+        let prices = workload.budget().map_or_else(|| json!({}), |_| budget::prices());
+        register_provider(&deployment.servers[0], provider, &unreachable_limits(), &prices)?;
     }
     Ok((provider, deployment))
 }

@@ -6,8 +6,10 @@ use memchr::memmem::find_iter;
 pub(super) const USER: &str = "########";
 /// Marks the digits of the same user again, in a second command.
 pub(super) const SAME_USER: &str = "%%%%%%%%";
-/// Marks the digits of one of 100 organizations: the last two digits of the user's number.
+/// Marks the digits of an organization: the last two digits of the user's number.
 pub(super) const ORG: &str = "@@";
+/// The number of organizations.
+pub(super) const ORGS: u64 = 10_u64.pow(ORG.len() as u32);
 
 /// The bytes of a request, with the offsets of its marks. The nth mark of each kind belongs to the nth user.
 #[derive(Clone)]

@@ -39,6 +39,16 @@ impl Visitors {
         index / length * u64::from(self.count) + u64::from(self.requests[(index % length) as usize])
     }
 
+    /// The same when `copies` of the log take turns, each with its own visitors.
+    ///
+    /// The copies start evenly spread over the log. Otherwise they would burst together, and a short sample would hold
+    /// only the log's first requests.
+    pub(super) fn interleaved_user(&self, index: u64, copies: u64) -> u64 {
+        let (turn, copy) = (index / copies, index % copies);
+        let start = copy * self.requests.len() as u64 / copies;
+        self.user(start + turn) * copies + copy
+    }
+
     fn generate() -> Self {
         let mut random = fastrand::Rng::with_seed(1);
         let length = f64::from(CLASSES.iter().map(|(visitors, requests)| visitors * requests).sum::<u32>());
@@ -102,5 +112,14 @@ mod tests {
     fn each_pass_renames_the_visitors() {
         let visitors = Visitors::new(vec![0, 1, 0]).unwrap();
         assert_eq!((0..7).map(|index| visitors.user(index)).collect::<Vec<_>>(), [0, 1, 0, 2, 3, 2, 4]);
+    }
+
+    #[test]
+    fn copies_take_turns_from_their_own_starts_and_share_no_visitor() {
+        let visitors = Visitors::new(vec![0, 0, 1, 0]).unwrap();
+        let users = |copies| (0..8).map(|index| visitors.interleaved_user(index, copies)).collect::<Vec<_>>();
+        assert_eq!(users(1), [0, 0, 1, 0, 2, 2, 3, 2]);
+        // The second copy has the odd users. It starts halfway, so its third request begins a new pass.
+        assert_eq!(users(2), [0, 3, 0, 1, 2, 5, 0, 5]);
     }
 }

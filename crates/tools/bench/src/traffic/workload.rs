@@ -34,6 +34,8 @@ pub(crate) struct Limit {
     pub(crate) period_seconds: u64,
     /// Whether nodes decide from slices of the bucket, with the default settings.
     pub(crate) has_slices: bool,
+    /// Units that a crash may cost a bucket; `None` for the default of the measured build.
+    pub(crate) max_loss: Option<u64>,
 }
 
 #[derive(Clone, Copy)]
@@ -93,6 +95,11 @@ impl Workload {
         matches!(self.call, Call::Completion { .. })
     }
 
+    /// The limit of a workload of completions, which counts `cost_micros`. Only with one does the model have a price.
+    pub(crate) fn budget(&self) -> Option<&'static Limit> {
+        self.limits.first().filter(|_| self.needs_provider())
+    }
+
     pub(crate) fn nodes(&self) -> usize {
         if matches!(self.topology, Topology::ThreeNodes) { 3 } else { 1 }
     }
@@ -105,8 +112,15 @@ impl Workload {
             document["name"] = json!(limit.name);
             document["by"] = json!(limit.by.as_slice());
             document["match"] = self.tier.map_or_else(|| json!({"endpoint": ENDPOINT}), |tier| json!({"tier": tier}));
+            if self.budget().is_some() {
+                document["match"] = json!({"endpoint": "llm/*"});
+                document["unit"] = json!("cost_micros");
+            }
             if limit.has_slices {
                 document["slices"] = json!({});
+            }
+            if let Some(max_loss) = limit.max_loss {
+                document["max_loss"] = json!(max_loss);
             }
             document
         });
@@ -128,11 +142,13 @@ impl Limit {
         if let Algorithm::TokenBucket { burst } = self.algorithm { burst } else { self.rate }
     }
 
-    /// The fields that a configured and an inline limit share.
+    /// The fields that a configured and an inline limit share. The default algorithm differs between releases.
     pub(crate) fn parameters(&self) -> Value {
         let (rate, per) = (self.rate, format!("{}s", self.period_seconds));
         match self.algorithm {
-            Algorithm::TokenBucket { burst } => json!({"rate": rate, "per": per, "burst_limit": burst}),
+            Algorithm::TokenBucket { burst } => {
+                json!({"rate": rate, "per": per, "algorithm": "token_bucket", "burst_limit": burst})
+            }
             Algorithm::SlidingWindow => json!({"rate": rate, "per": per, "algorithm": "sliding_window"}),
             Algorithm::FixedWindow => json!({"rate": rate, "per": per, "algorithm": "fixed_window"}),
         }
