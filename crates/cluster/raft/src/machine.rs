@@ -21,7 +21,7 @@ pub trait Machine: Clone + Default + DeserializeOwned + Send + Serialize + Sync 
     type Reading: Copy + Debug + Send + Sync + 'static;
 
     /// How much later the followers of a busy group may apply a command. The leader uses this time to announce the commit
-    /// with its next entry, which saves a round trip.
+    /// with its next entry, and to send batches to the followers that the quorum does not need.
     const FOLLOWER_LAG: Duration = Duration::ZERO;
 
     /// Applies the next command of the log.
