@@ -8,6 +8,7 @@ mod changing_limits;
 mod clean_restarts;
 mod corrections;
 mod counters;
+mod crash_costs;
 mod crashed_grants;
 mod credits;
 mod distant_regions;
@@ -85,6 +86,7 @@ pub(crate) enum Story {
     Replacements,
     CleanRestarts,
     BusyQuota,
+    CrashCosts,
     IdleAdvances,
     BusyInline,
     Counters,
@@ -143,7 +145,8 @@ impl Story {
             35 => Some(Self::QueuesAndClocks),
             36 => Some(Self::ChangingLimits),
             49 if seed / INTERVAL % 2 == 1 => Some(Self::IdleAdvances),
-            29 => Some(Self::BusyQuota),
+            29 if seed / INTERVAL % 2 == 1 => Some(Self::BusyQuota),
+            29 => Some(Self::CrashCosts),
             39 => Some(Self::FloodedLimits),
             38 if seed / INTERVAL % 2 == 1 => Some(Self::Counters),
             38 => Some(Self::BusyInline),
@@ -190,6 +193,7 @@ impl Story {
             Self::Replacements => (Layout::local(3), replacements::run),
             Self::CleanRestarts => (Layout::local(3), clean_restarts::run),
             Self::BusyQuota => (Layout::local(3), busy_quota::run),
+            Self::CrashCosts => (Layout::local(3), crash_costs::run),
             Self::IdleAdvances => (Layout::local(3), idle_advances::run),
             Self::Counters => (Layout::local(3), counters::run),
             Self::PlainCounters => (plain_counters::layout(seed / INTERVAL / 2), plain_counters::run),

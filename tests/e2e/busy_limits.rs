@@ -7,8 +7,8 @@ use tollgate_test_support::node::{Home, Node};
 const CONFIG: &str = "
 cluster: {shards: 2, deadline: 5s}
 limits:
-  - {name: quota, by: [user], algorithm: sliding_window, rate: 200, per: 1d}
-  - {name: strict, by: [user], match: {endpoint: both}, algorithm: sliding_window, rate: 150, per: 1d, max_loss: 0}
+  - {name: throttle, by: [user], algorithm: sliding_window, rate: 200, per: 1h}
+  - {name: quota, by: [user], match: {endpoint: both}, algorithm: sliding_window, rate: 150, per: 1d}
 ";
 
 /// Sends one list, and returns which of its requests were admitted.
@@ -37,21 +37,42 @@ async fn busy_node() -> Node {
 }
 
 #[tokio::test]
-async fn a_crash_costs_at_most_max_loss_and_forgets_nothing() {
+async fn a_crash_costs_a_quota_nothing_and_a_throttle_a_tenth_until_a_reset_or_a_lower_rate() {
     let node = busy_node().await.kill_and_restart();
-    assert!((197..=199).contains(&remaining(&node, "quota", 1).await));
-    assert!((198..=200).contains(&remaining(&node, "quota", 2).await));
-    assert_eq!((remaining(&node, "strict", 2).await, remaining(&node, "strict", 3_199).await), (150, 149));
-    assert_eq!(node.get("/v1/limits/strict").await.body["max_loss"], 0);
+    assert_eq!((remaining(&node, "quota", 2).await, remaining(&node, "quota", 3_199).await), (150, 149));
+    assert!((180..=199).contains(&remaining(&node, "throttle", 1).await));
+    assert!((181..=200).contains(&remaining(&node, "throttle", 2).await));
+
+    assert!(node.call(Method::DELETE, "/v1/buckets/throttle?user=1", Value::Null).await.status < 300);
+    assert_eq!(remaining(&node, "throttle", 1).await, 200);
+    node.put_limit("throttle", json!({"by": ["user"], "algorithm": "sliding_window", "rate": 5, "per": "1h"})).await;
+    assert_eq!(remaining(&node, "throttle", 2).await, 5);
+}
+
+#[tokio::test]
+async fn an_inline_quota_keeps_its_usage_and_its_refunds_through_a_crash_and_accepts_max_loss() {
+    let (node, quota) = (Node::start(), json!({"rate": 1_000, "per": "30d"}));
+    let body = |cost: u64, limit: &Value| json!({"endpoint": "e", "cost": cost, "limit": limit});
+    let reserved = node.post("/v1/reserve", body(200, &quota)).await;
+    assert_eq!(node.post("/v1/acquire", body(1, &quota)).await.body["remaining"], 799);
+
+    let node = node.kill_and_restart();
+    let settled = node.post("/v1/settle", json!({"reservation": reserved.body["reservation"], "actual": 50})).await;
+    assert_eq!(settled.status, 200, "{}", settled.body);
+    let faster = json!({"rate": 1_000, "per": "30d", "max_loss": 5});
+    assert_eq!(node.post("/v1/acquire", body(1, &faster)).await.body["remaining"], 948);
+
+    let node = node.kill_and_restart();
+    assert_eq!(node.post("/v1/acquire", body(0, &faster)).await.body["remaining"], 943);
 }
 
 #[tokio::test]
 async fn a_change_and_a_clean_restart_cost_nothing() {
     let node = busy_node().await;
-    node.put_limit("quota", json!({"by": ["user"], "algorithm": "sliding_window", "rate": 300, "per": "2d"})).await;
+    node.put_limit("throttle", json!({"by": ["user"], "algorithm": "sliding_window", "rate": 300, "per": "30m"})).await;
     decide(&node, (1..200).map(|user| request("e", user, 1))).await;
     let node = node.stop().2.start();
-    assert_eq!((remaining(&node, "quota", 1).await, remaining(&node, "quota", 500).await), (298, 300));
+    assert_eq!((remaining(&node, "throttle", 1).await, remaining(&node, "throttle", 500).await), (298, 300));
 }
 
 #[tokio::test]
@@ -76,7 +97,7 @@ async fn concurrent_lists_take_from_two_limits_or_from_none() {
         admitted
     };
     assert_eq!(futures::future::join_all((0..8).map(client)).await.into_iter().sum::<usize>(), 2 * 150);
-    assert_eq!((remaining(&node, "quota", 7).await, remaining(&node, "quota", 8).await), (50, 50));
+    assert_eq!((remaining(&node, "throttle", 7).await, remaining(&node, "throttle", 8).await), (50, 50));
 }
 
 #[tokio::test]
@@ -91,6 +112,6 @@ async fn a_max_loss_that_cannot_apply_is_rejected() {
         assert_eq!((response.status, &response.body["field"]), (400, &json!("max_loss")), "{}", response.body);
     }
     let response =
-        node.post("/v1/acquire", json!({"endpoint": "e", "limit": {"rate": 100, "per": "1d", "max_loss": 1}})).await;
+        node.post("/v1/acquire", json!({"endpoint": "e", "limit": {"rate": 100, "per": "1d", "max_loss": 11}})).await;
     assert_eq!((response.status, &response.body["field"]), (400, &json!("limit.max_loss")));
 }

@@ -53,7 +53,7 @@ pub struct AcquireRequest<'a> {
     #[cfg_attr(feature = "openapi", schema(default = 0, maximum = 600_000))]
     pub wait_ms: u64,
     /// An inline limit, applied in addition to the configured limits. It accepts all limit fields except `prefix`,
-    /// `except`, `replaces`, `scope`, `max_loss` and `shared_strict`.
+    /// `except`, `replaces`, `scope` and `shared_strict`.
     /// Its buckets are keyed by prefix, endpoint and labels (those in `by`, if set).
     /// `match` accepts only `{"endpoint": "*"}`, which omits the endpoint from the key. Changing the rate, the burst or
     /// `adaptive` preserves usage. Any other difference, such as `per` or the optional `name`, selects a separate
@@ -197,7 +197,7 @@ pub struct ReserveRequest<'a> {
     #[cfg_attr(feature = "openapi", schema(default = 0, maximum = 600_000))]
     pub wait_ms: u64,
     /// An inline limit, applied in addition to the configured limits. It accepts all limit fields except `prefix`,
-    /// `except`, `replaces`, `scope`, `max_loss` and `shared_strict`.
+    /// `except`, `replaces`, `scope` and `shared_strict`.
     /// Its buckets are keyed by prefix, endpoint and labels (those in `by`, if set).
     /// `match` accepts only `{"endpoint": "*"}`, which omits the endpoint from the key. Changing the rate, the burst or
     /// `adaptive` preserves usage. Any other difference, such as `per` or the optional `name`, selects a separate
@@ -247,7 +247,6 @@ fn validate_inline_limit(limit: &LimitDocument) -> Result<(), FieldError> {
         ("except", limit.exceptions().is_empty()),
         ("replaces", limit.replaced().is_empty()),
         ("shared_strict", limit.shared_strict != Some(true)),
-        ("max_loss", limit.max_loss.is_none()),
         ("scope", limit.scope != Some(crate::LimitScope::Region)),
     ];
     match fields.into_iter().find(|(_, is_absent)| !is_absent) {

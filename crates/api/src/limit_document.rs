@@ -107,14 +107,13 @@ pub struct LimitDocument {
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub ttl: Option<Period>,
     /// Maximum number of units that a settlement can charge beyond its reservation. If omitted, it is ten times the
-    /// burst or window quota.
+    /// burst, or of a window's rate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub max_debt: Option<u64>,
-    /// Maximum number of unused units that a crash can cost a bucket, apart from a token bucket's refill, slices and
-    /// open reservations. It can be up to 10% of the burst or quota, and must be 0 for `leaky_bucket` and
-    /// `concurrency`. If omitted, an active bucket can lose 10% and an idle one 1%. Token budgets default to 1%, and
-    /// the unit `cost_micros` to 0.
+    /// Maximum number of unused units that a crash can cost a bucket, apart from a token bucket's refill and slices. It
+    /// can be up to 10% of the burst or of a window's rate, and must be 0 for `leaky_bucket` and `concurrency`.
+    /// Default: 0 if the period exceeds an hour or the limit is a budget, and otherwise just under 10%.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub max_loss: Option<u64>,

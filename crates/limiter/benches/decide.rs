@@ -57,6 +57,7 @@ impl Shard {
     }
 
     fn commit(&mut self, stamp: Stamp) {
+        self.leader.beat();
         if let Some(command) = self.leader.proposal(&self.state, stamp) {
             self.state.apply(&command);
             self.leader.sync_with(&self.state);

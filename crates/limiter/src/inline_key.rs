@@ -1,7 +1,7 @@
 //! The bucket key of an inline limit.
 //!
-//! A request's prefix, endpoint and labels give a base key. Everything else about a limit, except rate and burst,
-//! selects a variant of that key.
+//! A request's prefix, endpoint and labels give a base key. Everything else about a limit, except rate, burst and
+//! `max_loss`, selects a variant of that key.
 //!
 //! Stored data can have usage under a base key. Keys are hashes, so no migration can move it. Variants therefore stay in
 //! the shard of their base key, whose leader carries the usage over when a request names both.

@@ -8,7 +8,8 @@
 //! | Read and write plain counters | `plain_counters`, through `counter_overlay` |
 //! | Refund or adjust usage | `settling`, `credits`, `corrections`, `resetting` |
 //! | Build a log entry | `proposing`, from the requests in `pending_grants` |
-//! | Size a grant | `fitting`, to the usage plus one of the `advances`, within `max_losses` |
+//! | Size a grant | `fitting`, to the usage plus one of the `advances`, or `allowances` instead, within `max_losses` |
+//! | Succeed a crashed leader | `lost_allowances`, and `reset_records` for the receipts that survive |
 //! | Change the limits | `reshaping`, and `inline_limits` for those defined in requests |
 //! | Bound memory | `eviction` and `sweeps`, against the `memory_cap` |
 //! | End the leadership | `handover` |
@@ -35,7 +36,6 @@ mod counters;
 mod credits;
 mod deciding;
 mod decision_context;
-mod durable_limits;
 mod eviction;
 mod fast_path;
 mod fitting;
@@ -45,6 +45,7 @@ mod inline_limits;
 mod limit_change;
 mod limit_usage;
 mod limit_usages;
+mod lost_allowances;
 mod max_losses;
 mod memory_cap;
 mod options;
@@ -53,6 +54,7 @@ mod permits;
 mod plain_counters;
 mod proposing;
 mod receipt_ends;
+mod reset_records;
 mod resets;
 mod resetting;
 mod reshaping;
@@ -74,6 +76,7 @@ pub use corrections::Correction;
 pub use credits::Credit;
 pub use decision_context::{AcquireOrigin, DecisionMode};
 pub use group_load::GroupLoad;
+pub use max_losses::CrashTerms;
 pub use memory_cap::Budget;
 pub use options::LeaderOptions;
 pub use plain_counters::CounterRefusal;
@@ -81,18 +84,18 @@ pub use plain_counters::CounterRefusal;
 use self::advances::Advances;
 use self::allowances::Allowances;
 use self::counter_overlay::CounterOverlay;
-use self::durable_limits::DurableLimits;
 use self::inline_limits::InlineLimits;
 use self::limit_change::LimitChange;
 use self::limit_usages::LimitUsages;
-use self::max_losses::MaxLosses;
+use self::lost_allowances::LostAllowances;
+use self::max_losses::ConfiguredTerms;
 use self::memory_cap::MemoryUsage;
 use self::pending_grants::PendingGrants;
 use self::resets::Resets;
 use self::scan_steps::ScanSteps;
 use self::sweeps::Sweeps;
 use self::tenant_shares::Owners;
-use crate::{LimitId, Limits, Planted, SettlementId, SettlementRecord, ShardTime, State};
+use crate::{LimitId, Limits, Planted, SettlementId, SettlementRecord, State};
 
 /// Cap on the commit latency used to size grants, in nanoseconds. Slower commits delay requests but must not enlarge
 /// grants, because a crash loses the units granted in advance.
@@ -116,13 +119,15 @@ pub struct Leader {
     active: bool,
     /// True if the next proposal is due even without grants.
     is_stamp_due: bool,
+    /// True if the next proposal takes the changes that no response waits for.
+    is_beat_due: bool,
+    /// False while a node of the previous release can be the next leader.
+    is_finalized: bool,
     /// The limit whose buckets are swept next.
     sweep_next: LimitId,
     /// The limit that had the most buckets in memory at the last search for it.
     largest: Option<LimitId>,
     sweeps: Sweeps,
-    /// Time of the last proposal.
-    last_proposal: ShardTime,
     /// The buckets and bytes that this leader counts against the memory cap.
     memory_usage: MemoryUsage,
     /// Bytes of buckets outside their tables, as of the last tick.
@@ -135,10 +140,10 @@ pub struct Leader {
     owners: Owners,
     advances: Advances,
     allowances: Allowances,
-    /// The version of the cluster's limits that `max_losses` and `durable` reflect.
+    lost: LostAllowances,
+    /// The version of the cluster's limits that `terms` reflects.
     followed_version: u64,
-    max_losses: MaxLosses,
-    durable: DurableLimits,
+    terms: ConfiguredTerms,
     counters: CounterOverlay,
 }
 
@@ -158,10 +163,11 @@ impl Leader {
             limit_change: None,
             active: false,
             is_stamp_due: false,
+            is_beat_due: false,
+            is_finalized: true,
             sweep_next: LimitId::default(),
             largest: None,
             sweeps: Sweeps::default(),
-            last_proposal: ShardTime::MIN,
             memory_usage: MemoryUsage::default(),
             heap_bytes: 0,
             count_steps: ScanSteps::default(),
@@ -169,9 +175,9 @@ impl Leader {
             inline_limits: InlineLimits::default(),
             advances: Advances::default(),
             allowances: Allowances::default(),
+            lost: LostAllowances::default(),
             followed_version: 0,
-            max_losses: MaxLosses::default(),
-            durable: DurableLimits::default(),
+            terms: ConfiguredTerms::default(),
         }
     }
 
@@ -195,24 +201,32 @@ impl Leader {
         self.allowances.is_permitted = true;
     }
 
-    /// Sets the limits whose `max_loss` caps the advances and allowances. The receipts of their
-    /// [budgets](crate::Limit::is_budget) are [durable](crate::Receipt::is_durable).
+    /// Sets whether every node runs this release, which is the default. Until then, inline limits get no allowance, and
+    /// only the receipts of budgets are [durable](crate::Receipt::is_durable).
+    pub fn set_finalized(&mut self, is_finalized: bool) {
+        self.is_finalized = is_finalized;
+    }
+
+    /// See [`Leader::set_finalized`].
+    pub fn is_finalized(&self) -> bool {
+        self.is_finalized
+    }
+
+    /// Sets the configured limits, for their [`CrashTerms`].
     pub fn follow_limits(&mut self, limits: &Limits) {
         if self.followed_version == limits.version() {
             return;
         }
         let changed = limits.changed_since(self.followed_version).unwrap_or_else(|| {
-            self.max_losses = MaxLosses::default();
-            self.durable = DurableLimits::default();
+            self.terms = ConfiguredTerms::default();
             limits.iter().map(|(id, limit)| (id, Some(&**limit))).collect()
         });
         for (id, limit) in &changed {
-            self.max_losses.set(*id, *limit);
-            self.durable.set(*id, *limit);
+            self.terms.set(*id, *limit);
         }
 
         // A lower `max_loss` applies at once.
-        self.advances.of_limits(|id| changed.contains_key(id)).for_each(|bucket| self.pending.mark_excess(bucket));
+        self.lower_advances(|id| changed.contains_key(id));
         self.followed_version = limits.version();
     }
 
@@ -234,6 +248,7 @@ impl Leader {
             // The initial state contains the previous leader's handover data.
             self.adopt_handover_data(state);
             self.locate_inline(state);
+            self.lost = LostAllowances::at_takeover(state);
             self.counters.update_shares(state);
         }
 
@@ -244,10 +259,14 @@ impl Leader {
             self.resets.extend(state, &changed);
 
             // A smaller limit permits smaller advances.
-            self.advances.of_limits(|id| changed.contains(id)).for_each(|bucket| self.pending.mark_excess(bucket));
+            self.lower_advances(|id| changed.contains(id));
         }
 
         true
+    }
+
+    fn lower_advances(&mut self, is_changed: impl Fn(&LimitId) -> bool) {
+        self.advances.of_limits(is_changed).for_each(|bucket| self.pending.mark_excess(bucket, true));
     }
 }
 

@@ -41,7 +41,9 @@
 //! - A **leadership** lasts from a **takeover** until the next takeover, or until a graceful **handover**.
 //! - The **floor** is the arrival time up to which all buckets of a limit count as spent after a takeover.
 //! - An **advance** is the part of a bucket's grants beyond its usage. An idle bucket **returns** it.
-//! - An **allowance** lets every bucket of a busy limit spend a few units before that usage commits.
+//! - An **allowance** replaces the advances of a busy limit. Every bucket may spend that many units before they commit.
+//! - A [**quota**](Limit::is_quota) has neither by default. Any other limit is a **throttle**.
+//! - Changes that no response waits for commit at the next **beat**, which the caller gives.
 //! - A **receipt** records what an admission took, so that its units can be refunded.
 //! - A plain [`Counter`] has no grants. Its value is replicated, and every response waits for a commit.
 //! - A **peek** is a request of cost 0.
@@ -88,7 +90,8 @@ pub use gcra::Pace;
 pub use key::{BucketId, Key, LimitId, MAX_SHARDS, ShardId};
 pub use labels::{Grouping, Network, Pattern, Patterns, Selector, endpoint_of_route, flatten_parameters};
 pub use leader::{
-    AcquireOrigin, Budget, Correction, CounterRefusal, Credit, DecisionMode, GroupLoad, Leader, LeaderOptions,
+    AcquireOrigin, Budget, Correction, CounterRefusal, CrashTerms, Credit, DecisionMode, GroupLoad, Leader,
+    LeaderOptions,
 };
 pub use limit::{Algorithm, BUDGET_UNITS, COST_UNIT, Consistency, Limit, LimitName, OnUnavailable, Origin, Scope};
 pub use limit_error::LimitError;

@@ -151,7 +151,7 @@ pub struct Limit {
     /// Maximum units that a settlement may charge beyond its reservation; `None` for ten times the capacity.
     #[serde(default, skip_serializing_if = "stored::is_unset")]
     pub max_debt: Option<u64>,
-    /// Maximum units of a bucket's advance and its limit's allowance together; `None` for the defaults.
+    /// Maximum unspent units that a crash may cost a bucket; `None` for the default, see [`Limit::max_loss`].
     #[serde(default, skip_serializing_if = "stored::is_unset")]
     pub max_loss: Option<u64>,
     /// Settings for client slices; `None` disables them.
@@ -175,8 +175,11 @@ pub const COST_UNIT: &str = "cost_micros";
 /// The units that a budget can have. An LLM call is charged in all of them, and in requests.
 pub const BUDGET_UNITS: [&str; 4] = [COST_UNIT, "input_tokens", "output_tokens", "tokens"];
 
-/// A limit with a longer period is a quota.
+/// A limit with a longer period is long-term.
 const LONGEST_RATE_PERIOD_NS: i64 = 60_000_000_000;
+
+/// A limit with a longer period is a quota, and any other is a throttle.
+pub(crate) const LONGEST_THROTTLE_NS: i64 = 3_600_000_000_000;
 
 impl Limit {
     /// Default lifetime of a reservation, in nanoseconds. It outlasts a slow upstream call and its retries.
@@ -211,16 +214,22 @@ impl Limit {
         }
     }
 
-    /// Returns the maximum units that a crash can cost an idle bucket. The default is 1% of the capacity, or 0 for
-    /// `cost_micros`. If the limit sets a value or is a budget, it also holds for active buckets.
-    pub fn max_loss(&self) -> u64 {
-        self.max_loss.unwrap_or(if self.unit.as_str() == COST_UNIT { 0 } else { self.algorithm.capacity() / 100 })
+    /// Returns the maximum unspent units that a crash may cost a bucket: the limit's own value, or else 0 for a quota.
+    /// `None` stands for a throttle's tenth.
+    pub fn max_loss(&self) -> Option<u64> {
+        self.max_loss.or_else(|| self.is_quota().then_some(0))
+    }
+
+    /// Returns whether the limit is a quota: its period exceeds an hour, or it is a budget.
+    pub fn is_quota(&self) -> bool {
+        self.adaptive.as_deref().unwrap_or(&self.algorithm).has_quota_period() || self.is_budget()
     }
 
     /// Returns whether the limit is a budget: an enforced limit on money, or on tokens over more than a minute.
     pub fn is_budget(&self) -> bool {
         let is_enforced = !self.shadow && !self.algorithm.is_of_permits();
-        is_enforced && self.has_budget_unit() && (self.unit.as_str() == COST_UNIT || self.is_quota())
+        let unit = self.unit.as_str();
+        is_enforced && (unit == COST_UNIT || BUDGET_UNITS.contains(&unit) && self.is_long_term())
     }
 
     /// Returns whether each region has its own buckets.
@@ -229,12 +238,8 @@ impl Limit {
         self.scope == Scope::Region
     }
 
-    pub(crate) fn has_budget_unit(&self) -> bool {
-        BUDGET_UNITS.contains(&self.unit.as_str())
-    }
-
     /// Returns whether the limit is a window or a token bucket with a period above a minute.
-    pub fn is_quota(&self) -> bool {
+    pub fn is_long_term(&self) -> bool {
         match self.adaptive.as_deref().unwrap_or(&self.algorithm) {
             Algorithm::SlidingWindow(quota) | Algorithm::FixedWindow(quota, _) => {
                 quota.window_ns() > LONGEST_RATE_PERIOD_NS
@@ -345,6 +350,12 @@ impl Algorithm {
     /// Returns whether this is a concurrency limit, whose holders release their permits.
     pub fn is_of_permits(&self) -> bool {
         matches!(self, Self::Concurrency { .. })
+    }
+
+    /// Returns whether the rate refers to more than an hour.
+    pub fn has_quota_period(&self) -> bool {
+        let period_ns = self.pace().map_or_else(|| self.window_ns(), Pace::per_ns);
+        !self.is_of_permits() && period_ns > LONGEST_THROTTLE_NS
     }
 
     /// Returns whether one algorithm is a window and the other is paced, so that they store usage in different forms.

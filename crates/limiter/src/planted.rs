@@ -139,10 +139,18 @@ tollgate_planted_bugs::planted! {
     AllowanceCarriedOver = "allowance-carried-over",
     /// A takeover ignores the horizon of an inline limit.
     InlineHorizonForgotten = "inline-horizon-forgotten",
-    /// A budget's refund is spent before its settlement commits, so a retry at the next leader frees it again.
+    /// A refund is spent before its settlement commits, so a retry at the next leader frees it again.
     RefundSpentBeforeCommit = "refund-spent-before-commit",
-    /// A budget's reservations get no refund after a leader crash.
-    CrashVoidsBudgetRefunds = "crash-voids-budget-refunds",
+    /// Reservations get no refund after a leader crash.
+    CrashVoidsRefunds = "crash-voids-refunds",
+    /// A reset leaves no record in the replicated state.
+    ResetNotRecorded = "reset-not-recorded",
+    /// An inline bucket counts only the lost allowance of its present rate.
+    LossStaysWithRate = "loss-stays-with-rate",
+    /// A lowered limit keeps its lost allowances.
+    LoweredRateKeepsLoss = "lowered-rate-keeps-loss",
+    /// A limit's buckets keep their advances when it gets an allowance.
+    AllowanceBesideAdvances = "allowance-beside-advances",
     /// A refund without a receipt is sent again after a lost response.
     CreditRetried = "credit-retried",
     /// A write to a counter is sent again after an unknown outcome.

@@ -27,7 +27,7 @@ impl Receipt {
     /// The bit of the leadership that marks a durable receipt.
     pub(crate) const DURABLE: u64 = 1 << 63;
 
-    /// Returns whether a settlement refunds the units even after a leader crash, as it does for budgets.
+    /// Returns whether a settlement refunds the units even after a leader crash.
     pub fn is_durable(&self) -> bool {
         self.leadership & Self::DURABLE != 0
     }

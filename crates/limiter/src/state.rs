@@ -23,7 +23,9 @@ pub use counter_table::CounterWrites;
 pub(crate) use counter_table::{CounterRecord, CounterTable, disown};
 pub(crate) use expired::{Expired, share_of};
 use expired::{MANY_ONE_IN, SAMPLED_KEYS};
-pub(crate) use limit_state::{Allowance, CEILING_RETENTION_NS, Change, Conversion, GrantKind, LimitState};
+pub(crate) use limit_state::{
+    Allowance, CEILING_RETENTION_NS, Change, Conversion, GrantKind, LimitState, longest_count_ns,
+};
 use limit_states::LimitStates;
 
 use crate::{
@@ -179,8 +181,17 @@ impl State {
     }
 
     /// Returns the committed usage of an inline bucket, regardless of its parameters. Scans all inline limits.
-    pub fn spent_inline(&self, key: Key, now: ShardTime) -> u64 {
-        self.limits.inline().map(|(_, limit)| limit.units_spent(key, now)).max().unwrap_or(0)
+    pub fn spent_inline(&self, bucket: BucketId, now: ShardTime) -> u64 {
+        // The allowance of another window counts only if that window holds the bucket.
+        let may_hold = |(id, limit): &(LimitId, &LimitState)| {
+            *id == bucket.limit || limit.algorithm.pace().is_some() || limit.is_live(bucket.key, now)
+        };
+        self.limits.inline().filter(may_hold).map(|(_, limit)| limit.units_spent(bucket.key, now)).max().unwrap_or(0)
+    }
+
+    /// Returns whether an allowance that an earlier leader left open still counts in a limit's unused buckets.
+    pub fn has_lost_allowance(&self, id: LimitId, now: ShardTime) -> bool {
+        self.limit(id).is_some_and(|limit| limit.has_lost_allowance(self.leadership, now))
     }
 
     /// Returns the committed value of a plain counter, or `None` if it does not exist or has expired.

@@ -104,10 +104,10 @@ impl RateLimitLayer {
     }
 
     /// Like [`RateLimitLayer::requests_per_minute`], but takes a full limit definition. All fields are supported except
-    /// `prefix`, `unit`, `max_loss` and `shared_strict`. `match` can only be `endpoint: *`, for a bucket across routes.
+    /// `prefix`, `unit` and `shared_strict`. `match` can only be `endpoint: *`, for a bucket across routes.
     ///
     /// Up to 16 limits for the same `requests` apply together. A limit replaces an earlier one that has the same name
-    /// or differs only in rate and burst. Callers keep their usage when you change a rate, a burst or the order of the
+    /// or differs only in rate, burst and `max_loss`. Callers keep their usage when you change a rate, a burst or the order of the
     /// limits. A limit without a name is named by its period and any algorithm, as in `rate.1m`.
     ///
     /// # Errors

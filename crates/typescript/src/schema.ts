@@ -65,7 +65,7 @@ export interface components {
             };
             /**
              * @description An inline limit, applied in addition to the configured limits. It accepts all limit fields except `prefix`,
-             *     `except`, `replaces`, `scope`, `max_loss` and `shared_strict`.
+             *     `except`, `replaces`, `scope` and `shared_strict`.
              *     Its buckets are keyed by prefix, endpoint and labels (those in `by`, if set).
              *     `match` accepts only `{"endpoint": "*"}`, which omits the endpoint from the key. Changing the rate, the burst or
              *     `adaptive` preserves usage. Any other difference, such as `per` or the optional `name`, selects a separate
@@ -288,15 +288,14 @@ export interface components {
             /**
              * Format: int64
              * @description Maximum number of units that a settlement can charge beyond its reservation. If omitted, it is ten times the
-             *     burst or window quota.
+             *     burst, or of a window's rate.
              */
             max_debt?: number;
             /**
              * Format: int64
-             * @description Maximum number of unused units that a crash can cost a bucket, apart from a token bucket's refill, slices and
-             *     open reservations. It can be up to 10% of the burst or quota, and must be 0 for `leaky_bucket` and
-             *     `concurrency`. If omitted, an active bucket can lose 10% and an idle one 1%. Token budgets default to 1%, and
-             *     the unit `cost_micros` to 0.
+             * @description Maximum number of unused units that a crash can cost a bucket, apart from a token bucket's refill and slices. It
+             *     can be up to 10% of the burst or of a window's rate, and must be 0 for `leaky_bucket` and `concurrency`.
+             *     Default: 0 if the period exceeds an hour or the limit is a budget, and otherwise just under 10%.
              */
             max_loss?: number;
             /**
@@ -466,7 +465,7 @@ export interface components {
             };
             /**
              * @description An inline limit, applied in addition to the configured limits. It accepts all limit fields except `prefix`,
-             *     `except`, `replaces`, `scope`, `max_loss` and `shared_strict`.
+             *     `except`, `replaces`, `scope` and `shared_strict`.
              *     Its buckets are keyed by prefix, endpoint and labels (those in `by`, if set).
              *     `match` accepts only `{"endpoint": "*"}`, which omits the endpoint from the key. Changing the rate, the burst or
              *     `adaptive` preserves usage. Any other difference, such as `per` or the optional `name`, selects a separate

@@ -1,9 +1,9 @@
-//! Many users keep a quota busy, so its leaders spend from allowances. A leader is then cut off, crashes or restarts, and a few
-//! users take all that they can get from it and from its successor.
+//! Many users keep a limit with `max_loss` busy, so its leaders spend from allowances. A leader is then cut off, crashes or
+//! restarts, and a few users take all that they can get from it and from its successor.
 
 use std::ops::Range;
 
-use tollgate_limiter::{Algorithm, CalendarUnit, Pace, Quota};
+use tollgate_limiter::{Algorithm, CalendarUnit, Limit, Pace, Quota};
 use tollgate_node::NodeId;
 
 use super::stage::{Stage, at_most, request};
@@ -13,10 +13,7 @@ use crate::random::Random;
 use crate::scenario::limit;
 
 const QUOTA: u64 = 300;
-const ALLOWANCE: u64 = QUOTA / 100;
-
-/// The users spend so little before a fault that their first advance doubles at most once.
-const ADVANCE: u64 = 16;
+const MAX_LOSS: u64 = 3;
 
 const CROWD: Range<u64> = 1_000..6_000;
 
@@ -24,7 +21,7 @@ const CROWD: Range<u64> = 1_000..6_000;
 const SHORT_WINDOW_NS: i64 = 15_000 * MS_NS;
 
 /// The most entries for 10,000 decisions. Committing first takes one for each shard and list, at least 200.
-const MAX_ENTRIES: u64 = 50;
+const MAX_ENTRIES: u64 = 100;
 
 pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violation> {
     let day_ns = CalendarUnit::Day.longest_ns();
@@ -35,7 +32,7 @@ pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violatio
         Algorithm::SlidingWindow(quota(SHORT_WINDOW_NS)),
         Algorithm::FixedWindow(quota(36_500 * day_ns), None),
     ]);
-    stage.put_limit(&limit("quota", &["quota"], algorithm))?;
+    stage.put_limit(&Limit { max_loss: Some(MAX_LOSS), ..limit("quota", &["quota"], algorithm) })?;
     stage.pass(5_000);
 
     let mut crowd = CROWD.cycle();
@@ -73,7 +70,7 @@ pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violatio
         if (stage.world.now - started) as i64 * MS_NS < algorithm.window_ns() {
             admitted.iter().try_for_each(|admitted| at_most("the busy quota", *admitted, QUOTA))?;
         }
-        if let Some(few) = admitted.iter().find(|admitted| **admitted + crashes * (ALLOWANCE + ADVANCE + 3) < QUOTA) {
+        if let Some(few) = admitted.iter().find(|admitted| **admitted + crashes * (MAX_LOSS + 3) < QUOTA) {
             return Err(Violation {
                 promise: "a failover costs what is stated",
                 how: format!("{few} of {QUOTA} after {crashes} crashes"),

@@ -1,5 +1,5 @@
-//! Users spend part of a daily quota, some fall idle, and all nodes lose power. The idle users must lose nothing, and the
-//! others at most a tenth or `max_loss`. Then users come back just while their advances are being returned.
+//! Users spend part of a daily quota with `max_loss`, some fall idle, and all nodes lose power. The idle users must lose
+//! nothing, and the others at most `max_loss`. Then users come back just while their advances are being returned.
 
 use std::ops::Range;
 
@@ -27,10 +27,10 @@ pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violatio
         Algorithm::FixedWindow(quota(36_500 * day_ns), None),
     ]);
     let capped = *random.one_of(&[0, 1, 7]);
-    for (round, max_loss) in (0..).zip([Some(capped), None]) {
-        stage.put_limit(&Limit { max_loss, ..limit("quota", &["quota"], algorithm) })?;
+    for (round, max_loss) in (0..).zip([capped, QUOTA / 10]) {
+        stage.put_limit(&Limit { max_loss: Some(max_loss), ..limit("quota", &["quota"], algorithm) })?;
         stage.pass(1_000);
-        crash_after_spending(stage, random, 10 * round, max_loss.unwrap_or(QUOTA / 10))?;
+        crash_after_spending(stage, random, 10 * round, max_loss)?;
     }
     spend_during_returns(stage, random, 100..124)
 }

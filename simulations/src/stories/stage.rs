@@ -221,10 +221,21 @@ impl Stage {
 
     /// Sends one list with a request for each user, and returns the verdicts of those that were decided.
     pub(super) fn decide_for(&mut self, id: NodeId, request: Request<'static>, users: Vec<u64>) -> Vec<(u64, Verdict)> {
+        self.decide_inline(id, request, request.inline.to_vec(), users)
+    }
+
+    /// Like [`Stage::decide_for`], with these inline limits.
+    pub(super) fn decide_inline(
+        &mut self,
+        id: NodeId,
+        request: Request<'static>,
+        inline: Vec<InlineLimit>,
+        users: Vec<u64>,
+    ) -> Vec<(u64, Verdict)> {
         self.outcome.requests += users.len() as u64;
         let decided = self.call(id, async move |node| {
             let labels: Vec<_> = users.iter().map(|user| [("user".into(), user.to_string().into())]).collect();
-            let requests: Vec<_> = labels.iter().map(|labels| Request { labels, ..request }).collect();
+            let requests: Vec<_> = labels.iter().map(|labels| Request { labels, inline: &inline, ..request }).collect();
             let verdicts = node.acquire_many(&requests).await;
             users.into_iter().zip(verdicts).filter_map(|(user, verdict)| Some((user, verdict.ok()?))).collect()
         });
@@ -266,13 +277,19 @@ impl Stage {
         })
     }
 
-    /// Stops a node as SIGTERM does, starts it again, and waits until leaderships have returned to it.
-    pub(super) fn restart(&mut self, id: NodeId) -> Result<(), Violation> {
+    /// Stops a node as SIGTERM does.
+    pub(super) fn stop(&mut self, id: NodeId) -> Result<(), Violation> {
         self.world.machines[&id].stop();
         self.until("the node has stopped", |stage| {
             stage.world.machines[&id].progress().is_none_or(|start| matches!(start, Start::Ended(_)))
         })?;
         self.world.kill(id);
+        Ok(())
+    }
+
+    /// Stops a node, starts it again, and waits until leaderships have returned to it.
+    pub(super) fn restart(&mut self, id: NodeId) -> Result<(), Violation> {
+        self.stop(id)?;
         self.world.start(id);
         self.count_fault("restart");
         self.until_ready().map(|()| self.pass(3_000))

@@ -22,7 +22,7 @@ use tollgate_limiter::{Applied, GroupLoad, LeaderOptions, Limits, ShardId};
 use tollgate_metadata::view::View;
 use tollgate_peers::census::Census;
 use tollgate_peers::environment::{Environment, Event};
-use tollgate_peers::groups::{ShardCell, ShardProposer, seen};
+use tollgate_peers::groups::{ShardCell, seen};
 use tollgate_peers::lease::Lease;
 use tollgate_peers::messaging::client::Peers;
 pub(crate) use tollgate_peers::shard::inbox::Inbox;
@@ -33,6 +33,7 @@ use tollgate_raft::{ProposeError, term_of};
 use tollgate_shard::{BucketResult, Context, Input, Shard, ShardCall, ShardOptions, ShardRequest, ShardTiming};
 use tracing::Span;
 
+use crate::beat::Beat;
 use crate::msg::BucketMsg;
 use crate::script_turns::ScriptTurns;
 use crate::slot::ShardSlot;
@@ -63,7 +64,7 @@ pub struct BucketArgs {
     pub moves: u32,
     pub state: Arc<ShardCell>,
     /// The leadership of the shard's group. The actor stops when it ends.
-    pub proposer: Arc<ShardProposer>,
+    pub beat: Arc<Beat>,
     pub inbox: Arc<Inbox>,
     /// The limits that the shard must enforce.
     pub limits: watch::Receiver<Arc<Limits>>,
@@ -114,7 +115,7 @@ impl Leadership {
 
         // It must not lead before it has applied everything that earlier leaders committed.
         let (group, leadership, actor) =
-            (Arc::clone(args.proposer.group()), args.proposer.leadership(), myself.clone());
+            (Arc::clone(args.beat.proposer().group()), args.beat.proposer().leadership(), myself.clone());
         let catching_up = tokio::spawn(async move {
             group.caught_up(leadership).await;
             drop(actor.cast(BucketMsg::CaughtUp));
@@ -142,12 +143,19 @@ impl Leadership {
         let span = self.span.clone();
         let _entered = span.enter();
         self.update_timing(matches!(message, BucketMsg::Wake));
+        self.shard.set_finalized(self.args.view.load().is_finalized);
+
+        // These messages come from the proposer between two entries.
+        let is_between_entries = matches!(message, BucketMsg::Completed(_) | BucketMsg::Entry | BucketMsg::Beat);
+        self.shard.set_group_busy(!is_between_entries && self.args.beat.proposer().is_committing());
         match message {
             BucketMsg::Drain => self.drain(),
             BucketMsg::Completed(result) => self.completed(result),
             BucketMsg::Decided => self.step(Input::Decided),
             BucketMsg::Stamp => self.step(Input::Stamp),
             BucketMsg::Wake => self.step(Input::Wake),
+            BucketMsg::Entry => self.step(Input::Entry),
+            BucketMsg::Beat => self.step(Input::Beat),
             BucketMsg::RejectBuffered => self.reject_buffered(),
             BucketMsg::RunScripts => self.run_deferred_scripts(),
             BucketMsg::Tick => {
@@ -187,10 +195,10 @@ impl Leadership {
 
     /// Updates the shard's timeouts. If they are about to be checked, a lost quorum shortens the wait for commits.
     fn update_timing(&mut self, is_check: bool) {
-        let BucketArgs { peers, proposer, .. } = &self.args;
+        let BucketArgs { peers, beat, .. } = &self.args;
         let timeouts = peers.timeouts();
         let (round_trip_ns, deadline_ns) = (nanos(timeouts.round_trip()), nanos(timeouts.deadline()));
-        let has_quorum = !is_check || peers.reaches_majority(&proposer.group().voters());
+        let has_quorum = !is_check || peers.reaches_majority(&beat.proposer().group().voters());
         let with_quorum = |timeout| if has_quorum { nanos(timeout) } else { deadline_ns };
         let (commit_timeout_ns, write_timeout_ns) =
             (with_quorum(timeouts.commit_timeout()), with_quorum(timeouts.write_timeout()));

@@ -1,9 +1,14 @@
 //! Messages of the bucket actor.
 
+use std::sync::Weak;
+
+use ractor::ActorRef;
 use tokio::sync::oneshot;
 use tollgate_limiter::Applied;
 use tollgate_raft::ProposeError;
 use tollgate_shard::RecoveredTime;
+
+use crate::slot::ShardSlot;
 
 #[derive(Debug)]
 pub enum BucketMsg {
@@ -15,6 +20,10 @@ pub enum BucketMsg {
     Completed(Result<Applied, ProposeError>),
     /// From a timer: a request has reached its turn or its deadline.
     Wake,
+    /// From the group's proposer: the next entry is about to start.
+    Entry,
+    /// From the group's [`Beat`](crate::Beat): the changes that no response waits for are due.
+    Beat,
     /// From a timer: requests that arrived before the takeover have reached their deadline.
     RejectBuffered,
     /// From a timer: the scripts that an earlier turn has left may run.
@@ -35,4 +44,12 @@ pub enum BucketMsg {
     /// From the supervisor: end the leadership without losing units. The actor replies once the handover has committed
     /// or failed.
     HandOver(oneshot::Sender<()>),
+}
+
+impl BucketMsg {
+    /// Handles the message on this thread if the actor's shard is free, and otherwise sends it.
+    pub(crate) fn deliver(self, slot: &Weak<ShardSlot>, actor: &ActorRef<Self>) {
+        let unhandled = slot.upgrade().and_then(|slot| slot.try_handle(actor.get_id(), self));
+        unhandled.into_iter().for_each(|message| drop(actor.cast(message)));
+    }
 }

@@ -32,7 +32,9 @@ impl RemainderQuery {
         let now = known_time(&hosted.state, clock)?;
         hosted.state.read(|state| match self.inline {
             Some((base, capacity)) => {
-                let spent = state.spent_inline(self.bucket.key, now).max(state.spent_inline(base, now));
+                let spent = state
+                    .spent_inline(self.bucket, now)
+                    .max(state.spent_inline(BucketId { key: base, ..self.bucket }, now));
                 Some(capacity.saturating_sub(spent))
             }
             None => state.remaining(self.bucket, now),

@@ -73,7 +73,7 @@ pub use replica::{Founding, LeadershipWatch, Replica, SNAPSHOT_LOG_BYTES};
 pub use replicated::Replicated;
 pub use seed::Seed;
 pub use sharded::{
-    Export, HostedShard, Item, Operation, Outcome, Piece, Proposer, Residence, Sharded, Stage, encode_entry,
+    Export, HostedShard, Item, Operation, Outcome, Piece, Proposer, Residence, Sharded, Stage, Supplier, encode_entry,
     first_snapshot,
 };
 pub use state_copy::StateCopy;

@@ -28,7 +28,7 @@ use tollgate_storage::Progress;
 
 pub use self::entry::{Item, Operation, Outcome, Piece, encode_entry};
 pub use self::export::Export;
-pub use self::proposer::Proposer;
+pub use self::proposer::{Proposer, Supplier};
 use self::residence::Resident;
 pub use self::residence::{Residence, Stage};
 use self::snapshot::SavedShard;

@@ -72,7 +72,7 @@ fn max_loss_of(document: &LimitDocument, algorithm: Algorithm) -> Result<Option<
     let (most, reason) = match algorithm {
         Algorithm::LeakyBucket(_) | Algorithm::Concurrency { .. } => (0, "this algorithm commits every unit first"),
         _ if document.is_ban() => return Ok(document.max_loss),
-        _ => (algorithm.capacity() / 10, "a tenth of the burst or quota"),
+        _ => (algorithm.capacity() / 10, "a tenth of the burst or rate"),
     };
     match document.max_loss {
         Some(units) if units > most => Err(FieldError::new("max_loss", format!("must be at most {most}: {reason}"))),

@@ -26,7 +26,7 @@ pub fn may_queue(limit: &Limit, wait: Duration) -> bool {
         Algorithm::TokenBucket(_) => !is_own,
         Algorithm::SlidingWindow(_) | Algorithm::FixedWindow(..) => false,
     };
-    is_providers || !limit.is_quota() && (is_a_queue || wait <= LONGEST_OWN_WAIT)
+    is_providers || !limit.is_long_term() && (is_a_queue || wait <= LONGEST_OWN_WAIT)
 }
 
 /// The tokens and money that a call reserves or is charged.

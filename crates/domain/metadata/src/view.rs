@@ -30,6 +30,8 @@ pub struct View {
     pub topology: Topology,
     /// See [`ClusterState::pause`].
     pub pause: Option<Pause>,
+    /// See [`ClusterState::is_finalized`].
+    pub is_finalized: bool,
 }
 
 impl View {
@@ -45,7 +47,8 @@ impl View {
             }
         };
         let placement = placement.with_shards(&shared_groups);
-        Self { nodes: state.nodes().clone(), shards, placement, shared_groups, staying, topology, pause: state.pause() }
+        let (nodes, pause, is_finalized) = (state.nodes().clone(), state.pause(), state.is_finalized());
+        Self { nodes, shards, placement, shared_groups, staying, topology, pause, is_finalized }
     }
 
     /// Returns the group to which a shard belongs. The shard may still have to move there.

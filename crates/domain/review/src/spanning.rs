@@ -84,7 +84,7 @@ fn is_suited(limit: &Limit) -> bool {
     let sliced = || LimitDocument { slices: Some(SlicesDocument::default()), ..document_from_limit(limit) };
 
     // A crash loses a node's slices, whatever `max_loss` says.
-    let limits_its_loss = limit.max_loss.is_some() || limit.is_budget();
+    let limits_its_loss = limit.max_loss().is_some();
     limit.by.is_empty()
         && limit.algorithm.capacity() >= MIN_CAPACITY
         && longest_slice_ns >= SLICE_NS

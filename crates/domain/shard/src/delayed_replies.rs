@@ -7,7 +7,7 @@
 //! - Responses wait for at most one entry in flight.
 
 use tollgate_counters::Reply;
-use tollgate_limiter::{Planted, Settled, SettlementId, SettlementRecord, ShardTime, State};
+use tollgate_limiter::{BucketStatus, Planted, Settled, SettlementId, SettlementRecord, ShardTime, State};
 
 use crate::commit_wait::{CommitWait, Timeouts};
 use crate::requester::{Requester, Waiter, has_cancelled};
@@ -43,6 +43,8 @@ pub(crate) enum ReplyContent {
     /// A duplicate of an uncommitted settlement, with the duplicate's request id. It may be a retry or a competing
     /// request.
     DuplicateSettlement(SettlementId, u128, SettlementRecord),
+    /// A refund without a receipt. It is reported even if its commit fails, because a retry would refund again.
+    Credited { status: BucketStatus, has_stale_denials: bool },
     /// A reset, or the return of a permit.
     Done,
     /// The replies of a step on counters.
@@ -155,9 +157,12 @@ impl ReplyContent {
         match self {
             Self::Acquired(result) => std::slice::from_ref(result),
             Self::AcquiredAll(results) => results,
-            Self::DirectCharges | Self::Settled(_) | Self::DuplicateSettlement(..) | Self::Done | Self::Counted(_) => {
-                &[]
-            }
+            Self::DirectCharges
+            | Self::Settled(_)
+            | Self::DuplicateSettlement(..)
+            | Self::Credited { .. }
+            | Self::Done
+            | Self::Counted(_) => &[],
         }
     }
 
@@ -169,6 +174,7 @@ impl ReplyContent {
             Self::Settled(settled) => Ok::<_, SettleFailure>(settled).into(),
             Self::DuplicateSettlement(_, request, record) => settled_by(request, record).into(),
             Self::DirectCharges | Self::Done => Ok::<(), Unavailable>(()).into(),
+            Self::Credited { status, has_stale_denials } => ShardResponse::Credited { status, has_stale_denials },
             Self::Counted(replies) => ShardResponse::Counted(Ok(replies)),
         }
     }
@@ -181,6 +187,7 @@ impl ReplyContent {
             Self::Settled(_) | Self::DuplicateSettlement(..) => {
                 Err::<Settled, SettleFailure>(Unavailable.into()).into()
             }
+            Self::Credited { .. } => self.clone().committed(),
             Self::Done => Err::<(), _>(Unavailable).into(),
             Self::Counted(_) if Planted::UnknownCountRetried.is_made() => CountFailure::Unavailable.into(),
             Self::Counted(_) => CountFailure::Unknown.into(),

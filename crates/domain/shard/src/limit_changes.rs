@@ -1,6 +1,6 @@
 //! Builds the commands that apply limit changes to a shard and align its calendar windows with the wall clock.
 
-use tollgate_limiter::{Algorithm, Command, LimitId, LimitSpec, ShardTime, Stamp, State};
+use tollgate_limiter::{Algorithm, Command, LimitId, LimitSpec, Quota, ShardTime, Stamp, State};
 
 use crate::context::{Context, LeaderStep};
 
@@ -23,12 +23,7 @@ impl<'a> LeaderStep<'a> {
             return None;
         }
 
-        // Only a cluster whose nodes can all read a conversion gives its limits an origin.
-        let is_converted = |spec: &&LimitSpec| {
-            state.algorithm(spec.id).is_some_and(|old| old.needs_conversion_to(&spec.algorithm))
-                && limits.with_id(spec.id).is_some_and(|limit| limit.origin.is_some())
-        };
-        let converted: Vec<_> = specs.iter().filter(is_converted).copied().collect();
+        let converted: Vec<_> = specs.iter().filter_map(|spec| self.conversion(spec)).collect();
         if !converted.is_empty() {
             return Some(self.leader.convert(state, stamp, converted));
         }
@@ -36,6 +31,34 @@ impl<'a> LeaderStep<'a> {
         let Some(changed) = changed else { return Some(self.leader.reshape(state, stamp, limits.version(), specs)) };
         let removed = changed.into_iter().filter_map(|(id, limit)| limit.is_none().then_some(id)).collect();
         Some(self.leader.amend(state, stamp, limits.version(), specs, removed))
+    }
+
+    /// Returns the next step towards `spec` that a plain change cannot take, if there is one.
+    fn conversion(&self, spec: &LimitSpec) -> Option<LimitSpec> {
+        let Context { state, limits, .. } = *self.context;
+        let (old, limit) = (state.algorithm(spec.id)?, limits.with_id(spec.id)?);
+
+        // Only a cluster whose nodes can all read a conversion gives its limits an origin.
+        if !self.leader.is_finalized() && limit.origin.is_none() {
+            return None;
+        }
+        if old.needs_conversion_to(&spec.algorithm) {
+            return Some(*spec);
+        }
+
+        // An adaptive limit returns to its full rate by itself, and must then still count what it has lost.
+        let capacity = spec.algorithm.capacity();
+        let is_lowered = capacity < old.capacity() && capacity == limit.full_capacity();
+        if !is_lowered || spec.algorithm.is_of_permits() || !state.has_lost_allowance(spec.id, self.now) {
+            return None;
+        }
+        if old.pace().is_none() {
+            return Some(*spec);
+        }
+
+        // Only a window keeps a lost allowance apart from the usage, so a token bucket is one for the time of a commit.
+        let window = Algorithm::SlidingWindow(Quota::new(old.capacity(), old.window_ns()).ok()?);
+        Some(LimitSpec::new(spec.id, window))
     }
 
     /// Returns corrections for the limits whose calendars differ from the wall clock. Usage carries over to the

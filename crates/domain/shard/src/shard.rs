@@ -52,8 +52,10 @@ pub struct Shard<W> {
     holds: Holds,
     cached_denials: RemotelyCachedDenials,
     pub(crate) delayed: DelayedReplies<W>,
-    /// When the command in flight was proposed; `None` if there is none.
+    /// When the command in flight was proposed, or began to wait for an [`Input::Entry`]; `None` if there is none.
     proposed_at: Option<ShardTime>,
+    /// See [`Shard::set_group_busy`].
+    is_group_busy: bool,
     /// Moving average of the commit latency.
     pub(crate) commit_ns: i64,
     /// See [`ShardTiming::commit_timeout_ns`].
@@ -67,6 +69,10 @@ pub struct Shard<W> {
     regrouping: Regrouping,
     /// Target time of the last [`Effect::WakeAfter`]; `None` once it has fired.
     wake_at: Option<ShardTime>,
+    /// True from an [`Effect::AwaitBeat`] until its beat.
+    is_beat_requested: bool,
+    /// See [`Leader::set_finalized`].
+    is_finalized: bool,
     /// The longest queue that a waiting request has encountered since this was last read.
     longest_queue: usize,
     /// Buckets that decisions have created since the last sweep.
@@ -124,11 +130,14 @@ impl<W: Waiter> Shard<W> {
             cached_denials: RemotelyCachedDenials::default(),
             delayed: DelayedReplies::default(),
             proposed_at: None,
+            is_group_busy: false,
             commit_ns: INITIAL_COMMIT_NS,
             round_trip_ns: 0,
             handover_until: None,
             regrouping: Regrouping::Until(ShardTime::MIN),
             wake_at: None,
+            is_beat_requested: false,
+            is_finalized: true,
             longest_queue: 0,
             unswept_buckets: 0,
             is_near_capacity: false,
@@ -159,6 +168,17 @@ impl<W: Waiter> Shard<W> {
         self.holds.extension_ns = timing.hold_extension_ns;
     }
 
+    /// See [`Leader::set_finalized`].
+    pub fn set_finalized(&mut self, is_finalized: bool) {
+        self.is_finalized = is_finalized;
+    }
+
+    /// Sets whether a proposal would have to wait for another entry of the group. The shard then builds its next grants only
+    /// when that entry has committed, so that the requests which arrive meanwhile share them.
+    pub fn set_group_busy(&mut self, is_busy: bool) {
+        self.is_group_busy = is_busy;
+    }
+
     /// True while the shard decides requests. In other phases, the driver should buffer them.
     pub fn is_leading(&self) -> bool {
         matches!(self.phase, Phase::Leading(_))
@@ -185,6 +205,11 @@ impl<W: Waiter> Shard<W> {
             Input::Wake => {
                 self.wake_at = None;
                 self.with_leader(context, Self::wake);
+            }
+            Input::Entry => self.entry_starts(context),
+            Input::Beat => {
+                self.is_beat_requested = false;
+                self.with_leader(context, Self::beat);
             }
             Input::Tick => self.with_leader(context, Self::tick),
             Input::Sweep => self.with_leader(context, Self::sweep_part),
@@ -215,6 +240,7 @@ impl<W: Waiter> Shard<W> {
             "the shard's clock is behind its last committed stamp"
         );
 
+        leader.set_finalized(self.is_finalized);
         leader.follow_limits(context.limits);
         let mut step = LeaderStep { leader: &mut leader, context, now: stamp.at };
         for receipt in self.holds.take_expired(stamp.at) {
@@ -228,6 +254,7 @@ impl<W: Waiter> Shard<W> {
         leader.report(context.state);
         self.phase = Phase::Leading(leader);
         command.into_iter().for_each(|command| self.propose(command, context.clocks));
+        self.request_beat(context.state, stamp.at);
         self.set_timer(stamp.at);
         self.hand_over_if_ready(context);
     }

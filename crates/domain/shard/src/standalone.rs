@@ -78,7 +78,7 @@ impl StandaloneShard {
         let call = |(index, request): (usize, StandaloneAcquire)| ShardCall {
             request: ShardRequest::Acquire(
                 request.acquire(limits.version()),
-                AcquireOrigin { base: None, tenant },
+                AcquireOrigin { tenant, ..AcquireOrigin::default() },
                 None,
             ),
             waiter: Some(BatchIndex(index)),
@@ -117,6 +117,7 @@ impl StandaloneShard {
     /// Evicts full buckets. Call it periodically.
     pub fn tick(&mut self, limits: &Limits, clocks: ClockReading) {
         self.step(limits, clocks, Input::Tick, &mut []);
+        self.step(limits, clocks, Input::Beat, &mut []);
         while self.shard.has_sweep_backlog() {
             self.step(limits, clocks, Input::Sweep, &mut []);
         }
@@ -150,10 +151,12 @@ impl StandaloneShard {
                 Effect::Propose(command) => self.in_flight = Some(command),
                 Effect::Stop(reason) => panic!("an unreplicated shard lost its leadership: {reason}"),
 
-                // No request queues, and there are no other nodes.
+                // No request queues, each tick is a beat, and there are no other shards or nodes.
                 Effect::Reply(..)
                 | Effect::QueryReplicas { .. }
                 | Effect::WakeAfter(_)
+                | Effect::AwaitEntry
+                | Effect::AwaitBeat
                 | Effect::InvalidateDenials(_)
                 | Effect::Report(_)
                 | Effect::HandedOver => {}

@@ -65,6 +65,7 @@ struct Script {
     has_lease: bool,
     wall_lead_ns: Option<i64>,
     wake_ns: Option<i64>,
+    beat_ns: Option<i64>,
     receipts: BTreeMap<String, Receipt>,
     /// Each client's last response.
     results: BTreeMap<String, BucketResult>,
@@ -85,6 +86,7 @@ impl Script {
             has_lease: true,
             wall_lead_ns: None,
             wake_ns: None,
+            beat_ns: None,
             receipts: BTreeMap::new(),
             results: BTreeMap::new(),
             budget: Budget::new(0),
@@ -133,6 +135,11 @@ impl Script {
                     self.wake_ns = Some(self.clocks.mono_ns + span_ns);
                     writeln!(output, "wake after {}", span(span_ns))?;
                 }
+                Effect::AwaitEntry => writeln!(output, "await the next entry")?,
+                Effect::AwaitBeat => {
+                    self.beat_ns = Some(self.clocks.mono_ns + SECOND_NS / 20);
+                    writeln!(output, "await the beat")?;
+                }
                 Effect::InvalidateDenials(_) => writeln!(output, "invalidate cached denials")?,
                 Effect::Report(milestone) => writeln!(output, "report {milestone:?}")?,
                 Effect::HandedOver => writeln!(output, "handed over")?,
@@ -177,7 +184,8 @@ impl Script {
             inline,
             usable_ns: 0,
         };
-        let origin = AcquireOrigin { base: None, tenant: arguments.take_key("tenant").map(TenantId::of) };
+        let origin =
+            AcquireOrigin { tenant: arguments.take_key("tenant").map(TenantId::of), ..AcquireOrigin::default() };
         let also =
             arguments.take_key("also").map(|name| self.limits.get(name).map(|(id, _)| id).ok_or("no such limit"));
         let also = also.transpose()?;
@@ -255,7 +263,7 @@ impl Script {
         self.budget = leader.budget.clone();
         let options = ShardOptions { node, leader, deadline_ns: DEADLINE_NS };
         self.shard = Some(Shard::new(options, &self.state, self.clocks));
-        (self.in_flight, self.wake_ns) = (None, None);
+        (self.in_flight, self.wake_ns, self.beat_ns) = (None, None, None);
         self.step(Input::CaughtUp(arrival.map(|at| ArrivalWitness { at, was_there: true, since: at })))
     }
 
@@ -265,13 +273,16 @@ impl Script {
         self.step(Input::Committed(applied))
     }
 
-    /// Advances the time, and fires the shard's timers on the way.
+    /// Advances the time, and fires the shard's timer and the beat on the way.
     fn pass(&mut self, mut arguments: ArgumentConsumer<'_>) -> Output {
         let until_ns = self.clocks.mono_ns + nanos(arguments.next_pos())?;
         let mut output = String::new();
-        while let Some(wake_ns) = self.wake_ns.take_if(|wake_ns| *wake_ns <= until_ns) {
-            self.set_clocks(wake_ns);
-            output += &self.step(Input::Wake)?;
+        while let Some(next_ns) = self.wake_ns.into_iter().chain(self.beat_ns).min().filter(|ns| *ns <= until_ns) {
+            self.set_clocks(next_ns);
+            let wake = self.wake_ns.take_if(|wake_ns| *wake_ns == next_ns);
+            let input = if wake.is_some() { Input::Wake } else { Input::Beat };
+            self.beat_ns = self.beat_ns.filter(|_| wake.is_some());
+            output += &self.step(input)?;
         }
         self.set_clocks(until_ns);
         Ok(output)
@@ -299,12 +310,15 @@ impl Script {
             "concurrency" => Algorithm::Concurrency { permits: burst, ttl_ns: per_ns },
             _ => return Err("an unknown algorithm".into()),
         };
+        let permille = arguments.take_key("load").map(str::parse).transpose()?;
         arguments.reject_next()?;
-        self.limits.put(Limit {
+        let limit = Limit {
+            adaptive: permille.map(|_| algorithm.into()),
             on_unavailable: OnUnavailable::Deny,
             reservation_ttl_ns: SECOND_NS,
             ..Limit::new(LimitName::new(name)?, algorithm)
-        });
+        };
+        self.limits.put(limit.at_load(permille.unwrap_or(1_000)));
         if self.shard.is_some() { self.step(Input::LimitsChanged) } else { Ok(String::new()) }
     }
 
@@ -402,6 +416,11 @@ impl Runner for Script {
             "recovered" => self.recovered(arguments),
             "commit" => self.commit(),
             "pass" => self.pass(arguments),
+            // Another shard's entry is in flight, until `entry`.
+            "busy" | "entry" => {
+                self.shard.as_mut().ok_or("no leader")?.set_group_busy(line.name == "busy");
+                if line.name == "busy" { Ok(String::new()) } else { self.step(Input::Entry) }
+            }
             "tick" => self.step(Input::Tick),
             "sweep" => self.step(Input::Sweep),
             "hand_over" => self.step(Input::HandOver),
@@ -451,7 +470,7 @@ impl Runner for Script {
             }
             "stop" => {
                 let effects = self.shard.take().ok_or("no leader")?.fail_waiters(self.clocks);
-                (self.in_flight, self.wake_ns) = (None, None);
+                (self.in_flight, self.wake_ns, self.beat_ns) = (None, None, None);
                 self.execute(effects)
             }
             _ => self.run_request(line),
@@ -464,10 +483,13 @@ fn spread(number: u128) -> Key {
     Key::from_bits(number.wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835))
 }
 
-/// `inline` is the burst of an [`hourly`] token bucket, and `window` the bound of a minute of `INCREX`.
+/// `inline` is the burst of an [`hourly`] token bucket, `window` the bound of a minute of `INCREX`, and `daily` a quota.
 fn inline_limit(arguments: &mut ArgumentConsumer<'_>) -> Result<Option<Algorithm>, Box<dyn Error>> {
     if let Some(bound) = arguments.take_key("window") {
         return Ok(Some(Algorithm::counter(Quota::new(bound.parse()?, 60 * SECOND_NS)?, Expiry::FromFirstHit)));
+    }
+    if let Some(rate) = arguments.take_key("daily") {
+        return Ok(Some(Algorithm::SlidingWindow(Quota::new(rate.parse()?, 86_400 * SECOND_NS)?)));
     }
     arguments.take_key("inline").map(hourly).transpose()
 }

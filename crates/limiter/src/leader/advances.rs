@@ -1,7 +1,8 @@
 //! Advances: the units that a bucket is granted beyond its usage, so that its next requests need no commit.
 //!
 //! One rule sizes them for every algorithm. A bucket starts with eight requests, and doubles that whenever it needs
-//! more within a second. When it has been idle for about two seconds, it returns the rest and starts again.
+//! more within a second. When it has been idle for about two seconds, it returns the rest and starts again. All
+//! buckets of a limit return theirs when it gets an allowance.
 //!
 //! # Invariants
 //!
@@ -22,10 +23,6 @@ const HOT_NS: i64 = 1_000_000_000;
 /// A bucket is idle once its usage has been unchanged for this long, in nanoseconds. That is two ticks.
 const IDLE_NS: i64 = 1_500_000_000;
 
-/// How long a renewal or a return can wait for an entry that is written anyway, in nanoseconds. Half an advance lasts
-/// longer than that, unless its bucket is hot.
-pub(super) const MAX_DELAY_NS: i64 = HOT_NS / 2;
-
 /// The buckets whose grants may exceed their usage.
 #[derive(Debug, Default)]
 pub(super) struct Advances(FxHashMap<BucketId, Advance>);
@@ -34,19 +31,13 @@ pub(super) struct Advances(FxHashMap<BucketId, Advance>);
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Advance {
     pub(super) units: u64,
-    is_hot: bool,
     pub(super) granted: ShardTime,
     /// The bucket's usage mark at the last tick, and the first tick that saw it.
     seen: Option<(i64, ShardTime)>,
 }
 
 impl Advance {
-    const NONE: Self = Self { units: 0, is_hot: false, granted: ShardTime::MIN, seen: None };
-
-    /// How long after the last entry its renewal is due, in nanoseconds.
-    pub(super) fn renewal_delay_ns(self) -> i64 {
-        if self.is_hot { 0 } else { MAX_DELAY_NS }
-    }
+    const NONE: Self = Self { units: 0, granted: ShardTime::MIN, seen: None };
 }
 
 impl Advances {
@@ -59,14 +50,22 @@ impl Advances {
     /// Sizes the advance that a request of `cost` has asked for, and returns its units. Without a cost, the size stays.
     pub(super) fn renew(&mut self, bucket: BucketId, cost: u64, max_units: u64, now: ShardTime) -> u64 {
         let before = self.of(bucket);
-        let Some(requests) = max_units.checked_div(cost) else { return before.units.min(max_units) };
+        let Some(requests) = max_units.checked_div(cost) else { return self.lower(bucket, max_units) };
         let is_hot = now.since(before.granted) < HOT_NS;
         let grown = if is_hot { before.units.saturating_mul(2) } else { before.units };
         let units = grown.min(max_units).max(cost * requests.min(FIRST_REQUESTS));
         if units > 0 || before.units > 0 {
-            self.0.insert(bucket, Advance { units, is_hot, granted: now, seen: None });
+            self.0.insert(bucket, Advance { units, granted: now, seen: None });
         }
         units
+    }
+
+    /// Caps the bucket's advance, and returns its units.
+    pub(super) fn lower(&mut self, bucket: BucketId, max_units: u64) -> u64 {
+        self.0.get_mut(&bucket).map_or(0, |advance| {
+            advance.units = advance.units.min(max_units);
+            advance.units
+        })
     }
 
     /// Lists a bucket whose grants exceed its usage for another reason, such as a refund.

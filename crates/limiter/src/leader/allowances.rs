@@ -1,17 +1,23 @@
-//! Allowances: under load, any bucket of a limit may spend a few units first and commit them afterwards.
+//! Allowances: under load, any bucket of a limit may spend first and commit at the next beat.
 //!
-//! The next leader counts an open allowance as spent in every bucket. A leader therefore opens one only while many
-//! buckets of the limit need commits. It closes the allowance when the load ends, before a limit change, and at a
-//! handover. Every log entry carries all uncommitted usage, so closing an allowance loses none.
+//! An allowance is all that a crash may cost a bucket, so it replaces the limit's advances. The next leader counts an open
+//! one as spent in every bucket. A leader therefore opens one only while many buckets of the limit need commits, and
+//! while no lost one counts. It closes the allowance when the load ends, before a limit change, and at a handover.
 //!
-//! Inline limits get no allowance, because a new leader must know the parameters under which a bucket has spent. Under
-//! load, they get a horizon for their known buckets if they refill fast enough.
+//! An inline token bucket gets no allowance, because a takeover charges that in one table. Under load, its known buckets
+//! get a horizon if they refill fast enough.
+//!
+//! # Invariants
+//!
+//! - Every log entry carries all uncommitted usage, so closing an allowance loses none.
+//! - The entry that opens an allowance returns the limit's last advances.
 
 use std::collections::BTreeMap;
 
 use super::group_load::{GroupLoad, ReportedLoad};
-use super::max_losses::MaxLosses;
+use super::lost_allowances::charged;
 use super::options::LeaderOptions;
+use crate::Algorithm;
 use crate::key::{BucketId, Key, LimitId};
 use crate::planted::Planted;
 use crate::state::{Allowance, Grants, LimitState, State};
@@ -21,10 +27,6 @@ use crate::window::WindowRule;
 /// A limit becomes busy when this many requests in a tick need a commit in the group. Consecutive requests for one
 /// bucket count once. It stays busy until a tick has fewer than a quarter of that.
 const BUSY_REQUESTS: u64 = 32;
-
-/// Maximum size of an allowance, in requests of average cost. A bucket that spends more between two log entries gets
-/// its own grants.
-const MAX_REQUESTS: u64 = 16;
 
 /// The load of the limits that have needed commits lately, and their allowances.
 #[derive(Debug, Default)]
@@ -40,11 +42,12 @@ pub(super) struct Allowances {
 
 #[derive(Debug, Default)]
 struct Load {
-    /// Requests and their units in this tick.
+    /// Requests in this tick.
     requests: u64,
-    units: u64,
     last_key: Key,
     is_busy: bool,
+    /// The units of the allowance that the limit should have.
+    wanted: u64,
     /// The allowance that may be used, and the one in flight.
     open: Option<Allowance>,
     proposed: Option<Allowance>,
@@ -56,12 +59,12 @@ impl Allowances {
     }
 
     /// Records a request that needs a commit, now or later.
-    pub(super) fn note(&mut self, bucket: BucketId, cost: u64) {
+    pub(super) fn note(&mut self, bucket: BucketId) {
         if let Some(load) = self.busy.get_mut(&bucket.limit) {
-            return load.note(bucket.key, cost);
+            return load.note(bucket.key);
         }
         let load = self.quiet.entry(bucket.limit).or_default();
-        load.note(bucket.key, cost);
+        load.note(bucket.key);
         if load.is_busy {
             self.busy.extend(self.quiet.remove_entry(&bucket.limit));
         }
@@ -71,6 +74,15 @@ impl Allowances {
     pub(super) fn units(&self, limit: LimitId, now: ShardTime) -> u64 {
         let open = self.busy.get(&limit).and_then(|load| load.open);
         open.filter(|open| now < open.until || Planted::AllowanceCarriedOver.is_made()).map_or(0, |open| open.units)
+    }
+
+    /// The units that a crash would charge a limit's buckets for the allowances that are open, or about to be.
+    pub(super) fn at_stake(&self, state: &State, id: LimitId, algorithm: &Algorithm) -> u64 {
+        if !id.is_inline() {
+            return self.busy.get(&id).map_or(0, |load| load.wanted);
+        }
+        let inline = self.busy.range(LimitId(LimitId::FIRST_INLINE)..).filter(|(_, load)| load.wanted > 0);
+        inline.filter_map(|(id, load)| Some(charged(load.wanted, &state.algorithm(*id)?, algorithm))).max().unwrap_or(0)
     }
 
     /// Schedules all allowances to close in the next log entry. Returns whether any is open.
@@ -83,6 +95,7 @@ impl Allowances {
         self.is_permitted && self.busy.values().any(|load| load.is_busy)
     }
 
+    /// Returns whether an allowance must close. That is urgent if they are not permitted.
     pub(super) fn is_closing_due(&self) -> bool {
         self.busy.values().any(|load| load.open.is_some() && !(self.is_permitted && load.is_busy))
     }
@@ -95,31 +108,39 @@ impl Allowances {
             let threshold = if load.is_busy { BUSY_REQUESTS / 4 } else { BUSY_REQUESTS };
             load.is_busy = in_group.get(id).is_some_and(|requests| *requests >= threshold);
             let is_retained = load.requests > 0 || load.concerns_proposals();
-            (load.requests, load.units, load.last_key) = (0, 0, Key::VACANT);
+            (load.requests, load.last_key) = (0, Key::VACANT);
             is_retained
         });
         (self.busy, self.quiet) = loads.into_iter().partition(|(_, load)| load.concerns_proposals());
+        self.quiet.values_mut().for_each(|load| load.wanted = 0);
     }
 
-    /// Adds the allowances to open, extend or close to an entry that carries all uncommitted usage.
-    pub(super) fn propose(
-        &mut self,
-        grants: &mut Grants,
-        state: &State,
-        now: ShardTime,
-        max_losses: &MaxLosses,
-        lead_ns: i64,
-    ) {
+    /// Sets the `units` that each busy limit should have. Returns the limits that should now get an allowance.
+    pub(super) fn plan(&mut self, units: impl Fn(LimitId) -> u64) -> Vec<LimitId> {
+        let mut opening = Vec::new();
         for (id, load) in &mut self.busy {
-            let Some(granted) = state.limit(*id) else { continue };
-            let max_units = max_losses.shares(*id, &granted.algorithm, lead_ns).allowance;
-            let should_open = self.is_permitted && load.is_busy && max_units > 0;
-            let target =
-                should_open.then(|| load.target_allowance(granted, max_units, state.leadership(), now, lead_ns));
-            let target = target.flatten();
+            let wanted = if self.is_permitted && load.is_busy { units(*id) } else { 0 };
+            opening.extend((std::mem::replace(&mut load.wanted, wanted) == 0 && wanted > 0).then_some(*id));
+        }
+        opening
+    }
+
+    /// Adds the allowances to open, extend or close to an entry that carries all uncommitted usage. None opens unless
+    /// the entry `fits_all` buckets that need other grants.
+    pub(super) fn propose(&mut self, grants: &mut Grants, state: &State, fits_all: bool, reach: Reach) {
+        for (id, load) in &mut self.busy {
+            let Some(granted) = state.limit(*id) else {
+                load.open = None;
+                continue;
+            };
+            let is_wanted = self.is_permitted && load.wanted > 0 && (fits_all || load.open.is_some());
+            let target = is_wanted.then(|| Allowance { units: load.wanted, until: reach.until(granted, load.open) });
             if target != load.open {
                 granted.grant_allowance(grants, *id, state.leadership(), target);
-                (load.open, load.proposed) = (target.and(load.open), target);
+
+                // Until the commit, only what both allowances permit is spendable.
+                let open = target.and_then(|target| load.open.filter(|open| open.units <= target.units));
+                (load.open, load.proposed) = (open, target);
             }
         }
     }
@@ -145,39 +166,34 @@ impl Allowances {
     }
 }
 
+/// The time that a new allowance must cover.
+#[derive(Clone, Copy)]
+pub(super) struct Reach {
+    pub(super) now: ShardTime,
+    pub(super) lead_ns: i64,
+}
+
+impl Reach {
+    /// Returns the end of an allowance. The `open` one keeps its end until that is near.
+    fn until(self, granted: &LimitState, open: Option<Allowance>) -> ShardTime {
+        let Self { now, lead_ns } = self;
+        let is_distant = |until: &ShardTime| now.plus(lead_ns / 2) < *until || Planted::AllowanceCarriedOver.is_made();
+        let next =
+            || WindowRule::of(&granted.algorithm).map_or(ShardTime::MAX, |rule| rule.slice(now.plus(lead_ns)).end);
+        open.map(|open| open.until).filter(is_distant).unwrap_or_else(next)
+    }
+}
+
 impl Load {
-    fn note(&mut self, key: Key, cost: u64) {
+    fn note(&mut self, key: Key) {
         if std::mem::replace(&mut self.last_key, key) != key {
-            (self.requests, self.units) = (self.requests + 1, self.units.saturating_add(cost));
+            self.requests += 1;
             self.is_busy |= self.requests >= BUSY_REQUESTS;
         }
     }
 
     fn concerns_proposals(&self) -> bool {
         self.is_busy || self.open.or(self.proposed).is_some()
-    }
-
-    /// The allowance for this load, which is never less than the open one.
-    fn target_allowance(
-        &self,
-        granted: &LimitState,
-        max_units: u64,
-        leadership: u64,
-        now: ShardTime,
-        lead_ns: i64,
-    ) -> Option<Allowance> {
-        // Repeated failovers must not exhaust a quota.
-        let affordable = (granted.algorithm.capacity() / 10).saturating_sub(granted.lost_units(leadership, now));
-        let useful = (self.units / self.requests.max(1)).saturating_mul(MAX_REQUESTS);
-        let units = max_units.min(affordable).min(useful).max(self.open.map_or(0, |open| open.units));
-
-        let unexpired_until = self
-            .open
-            .map(|open| open.until)
-            .filter(|until| now.plus(lead_ns / 2) < *until || Planted::AllowanceCarriedOver.is_made());
-        let reach =
-            || WindowRule::of(&granted.algorithm).map_or(ShardTime::MAX, |rule| rule.slice(now.plus(lead_ns)).end);
-        (units > 0).then(|| Allowance { units, until: unexpired_until.unwrap_or_else(reach) })
     }
 }
 
@@ -198,8 +214,8 @@ mod tests {
     fn a_proposal_visits_only_the_busy_ones_of_many_limits_with_requests() {
         let mut allowances = Allowances::default();
         let bucket = |limit, key: u64| BucketId::new(LimitId(limit), Key::from_bits(key.into()));
-        (0..9_000).for_each(|limit| allowances.note(bucket(limit, 1), 1));
-        (2..=BUSY_REQUESTS).for_each(|key| allowances.note(bucket(7, key), 1));
+        (0..9_000).for_each(|limit| allowances.note(bucket(limit, 1)));
+        (2..=BUSY_REQUESTS).for_each(|key| allowances.note(bucket(7, key)));
         for expected in [(1, 8_999), (1, 8_999), (0, 0)] {
             assert_eq!((allowances.busy.len(), allowances.quiet.len()), expected);
             allowances.tick();

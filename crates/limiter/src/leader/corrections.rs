@@ -100,12 +100,11 @@ impl Leader {
         units((granted, self.limits.get(limit).unwrap_or(&LimitUsage::new(granted)))).unwrap_or(0)
     }
 
-    fn add_usage(&mut self, state: &State, now: ShardTime, bucket: BucketId, units: u64) {
+    pub(super) fn add_usage(&mut self, state: &State, now: ShardTime, bucket: BucketId, units: u64) {
         if let Some((granted, usage)) = self.limits.load(state, bucket.limit)
             && units > 0
             && usage.charge_debt(granted, bucket.key, units, None, now)
         {
-            self.active = true;
             self.pending.queue_debt(bucket);
         }
     }
@@ -118,7 +117,7 @@ impl Leader {
         for freed in free_oldest(usage, granted, (bucket.key, units), now) {
             self.pending.withheld.add(bucket, freed);
             self.pending.queue_debt(bucket);
-            self.pending.mark_excess(bucket);
+            self.pending.mark_excess(bucket, true);
         }
     }
 }

@@ -14,8 +14,7 @@ use crate::state::LimitState;
 use crate::window::{Quota, SliceGrant, WindowRule, WindowUsage};
 use crate::{BucketId, BucketStatus, Decision, Planted, Refusal, ShardTime, SpentAt};
 
-/// Minimum time by which a grant outlasts a window that has yet to start. The hit follows the commit, so this must
-/// exceed the slowest commit that a leader survives.
+/// Minimum time by which the grant of an advance may outlast its window.
 const MIN_SLACK_NS: i64 = 2_000_000_000;
 
 /// The parameters of a counter.
@@ -89,7 +88,7 @@ impl Counter {
         }
 
         // An earlier end blocks the bucket until it commits, so a fixed window keeps the end that it has.
-        let latest = until.plus(self.slack_ns());
+        let latest = if advance == 0 { until } else { until.plus(self.slack_ns()) };
         let is_fixed = self.expiry == Expiry::FromFirstHit;
         let end = if is_fixed { present.map_or(until, |grant| grant.end.clamp(until, latest)) } else { latest };
         assert!(until <= end, "the proposed grant ends at {end}, before {count:?}");
@@ -180,9 +179,9 @@ impl DecisionContext<'_> {
         match counter.cover(spendable(self.granted, self.pending, bucket), count, advance) {
             Cover::Exceeded if self.needs_grant() => return false,
             _ if !self.takes() => {}
-            Cover::Exceeded => self.commit_behind(),
-            Cover::Low => self.renew_advance(advance, 0),
-            Cover::Stale => self.pending.request_within(bucket, MIN_SLACK_NS / 4),
+            Cover::Exceeded => self.request_advance(),
+            Cover::Low => self.renew_advance(),
+            Cover::Stale => _ = self.pending.request(bucket),
             Cover::Ample => {}
         }
         true

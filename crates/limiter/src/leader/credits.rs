@@ -1,7 +1,7 @@
 //! Credits: refunds to an inline bucket that need no receipt.
 //!
-//! A credit lowers only the usage in the leader's memory, so the committed grants still cover that usage. A crash can
-//! lose a credit, but cannot repeat it.
+//! A credit lowers only the usage in the leader's memory, so the committed grants still cover that usage. A crash
+//! before the next commit loses a credit, but cannot repeat it.
 
 use std::cmp::Reverse;
 
@@ -49,7 +49,7 @@ impl Leader {
         if let Some((granted, usage)) = self.limits.load(state, bucket.limit)
             && lower_usage(usage, granted, credit, now)
         {
-            self.pending.mark_excess(bucket);
+            self.lower_grants(bucket, now);
         }
 
         let after = self.status_for(state, now, credit).unwrap_or(before);

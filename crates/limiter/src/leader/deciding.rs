@@ -12,6 +12,7 @@ use super::counters::Counter;
 use super::decision_context::{AcquireOrigin, DecisionContext, DecisionMode};
 use super::inline_limits::Prepared;
 use super::limit_usage::LimitUsage;
+use super::lost_allowances::Lost;
 use super::{Leader, token_buckets};
 use crate::window::WindowRule;
 use crate::{AcquireInput, Algorithm, Calendar, Charge, Consistency, Decision, Planted, Refusal, ShardTime, State};
@@ -32,7 +33,7 @@ impl Leader {
             if algorithm.is_counter() && self.counter(state, input.bucket.key, now).is_some() {
                 return Decision::Refused(Refusal::WrongType).into();
             }
-            match self.prepare_inline(state, now, input, algorithm, origin.base) {
+            match self.prepare_inline(state, now, input, algorithm, origin) {
                 Prepared::Ready => {}
                 Prepared::Wait => return Decision::Wait.into(),
                 Prepared::Deny(status) => return Decision::Denied(status).into(),
@@ -57,6 +58,18 @@ impl Leader {
             return Decision::Wait.into();
         }
 
+        let id = input.bucket.limit;
+        let is_window = matches!(usage, LimitUsage::Windowed(..)) && !algorithm.is_counter();
+        let counts_lost = is_window && origin.shares_allowance();
+        let lost = if counts_lost { self.lost.of_bucket(state, input.bucket, &algorithm, now) } else { Lost::new() };
+
+        // A successor knows neither eventual usage nor the slices that bound a refund.
+        let terms = if id.is_inline() { origin.terms } else { self.terms.of(id) };
+        let is_durable = (is_window || matches!(algorithm, Algorithm::TokenBucket(_)))
+            && input.consistency == Consistency::Exact
+            && !terms.has_slices
+            && (self.is_finalized || self.terms.is_budget(id));
+
         let needs_sweep = |decision: &Decision| matches!(decision, Decision::Refused(Refusal::NoRoom));
         let mut context = DecisionContext {
             now,
@@ -65,7 +78,7 @@ impl Leader {
             mode,
             awaits_commit: false,
             owners: &mut self.owners,
-            horizon: input.bucket.limit.covered(state.horizon()),
+            horizon: self.terms.horizon(id, state.horizon()),
             leadership: self.leadership,
             options: &self.options,
             granted,
@@ -73,13 +86,14 @@ impl Leader {
             memory_usage: &mut self.memory_usage,
             advances: &self.advances,
             allowances: &mut self.allowances,
-            durable: &self.durable,
+            lost: &lost,
+            is_durable,
         };
 
         let decision = decide_by_algorithm(&mut context, state, &algorithm, usage);
         let awaits_commit = context.awaits_commit;
         debug_assert!(!mode.takes() || is_valid(&decision, input), "invalid decision {decision:?} for {input:?}");
-        let is_under_horizon = input.inline.is_none() && algorithm.pace().is_some();
+        let is_under_horizon = input.inline.is_none() && algorithm.pace().is_some() && !terms.is_lossless();
         self.active |= is_under_horizon && decision.spends() || Planted::DenialsAreCommitted.is_made();
         if mode == DecisionMode::Take && needs_sweep(&decision) {
             self.request_sweep(now);

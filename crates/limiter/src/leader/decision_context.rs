@@ -2,16 +2,19 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::advances::{Advance, Advances};
+use super::advances::Advances;
 use super::allowances::Allowances;
-use super::durable_limits::DurableLimits;
+use super::max_losses::CrashTerms;
 use super::memory_cap::MemoryUsage;
 use super::options::LeaderOptions;
 use super::pending_grants::PendingGrants;
 use super::tenant_shares::Owners;
 use crate::planted::Planted;
 use crate::state::{GrantKind, LimitState};
-use crate::{AcquireInput, BucketStatus, Consistency, Decision, Key, Receipt, ShardTime, SpentAt, TenantId};
+use crate::window::SliceGrant;
+use crate::{
+    AcquireInput, BucketId, BucketStatus, Consistency, Decision, Key, Limit, Receipt, ShardTime, SpentAt, TenantId,
+};
 
 /// Optional facts about a request, beside its [`AcquireInput`].
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
@@ -20,6 +23,22 @@ pub struct AcquireOrigin {
     pub base: Option<Key>,
     /// The tenant whose share a new bucket uses.
     pub tenant: Option<TenantId>,
+    /// The terms of an inline limit. The leader knows those of the configured ones.
+    pub terms: CrashTerms,
+}
+
+impl AcquireOrigin {
+    /// Returns the facts about a request for a limit, which is inline if it has a `base` key.
+    #[inline]
+    pub fn new(limit: &Limit, base: Option<Key>, tenant: Option<TenantId>) -> Self {
+        Self { base, tenant, terms: base.map(|_| CrashTerms::of(limit)).unwrap_or_default() }
+    }
+
+    /// Returns whether an inline limit's allowance is for this request. One with its own `max_loss` shares the table, but
+    /// neither spends from the allowance nor loses it.
+    pub(super) fn shares_allowance(self) -> bool {
+        self.terms.max_loss.is_none()
+    }
 }
 
 /// Selects the side effects of a decision.
@@ -60,7 +79,10 @@ pub(super) struct DecisionContext<'a> {
     pub(super) memory_usage: &'a mut MemoryUsage,
     pub(super) advances: &'a Advances,
     pub(super) allowances: &'a mut Allowances,
-    pub(super) durable: &'a DurableLimits,
+    /// The allowances that earlier leaders may have spent from a window's bucket.
+    pub(super) lost: &'a [SliceGrant],
+    /// True if the receipt stays refundable across a crash.
+    pub(super) is_durable: bool,
 }
 
 impl DecisionContext<'_> {
@@ -108,12 +130,20 @@ impl DecisionContext<'_> {
     }
 
     pub(super) fn note_load(&mut self) {
-        self.allowances.note(self.input.bucket, self.input.cost);
+        if self.origin.shares_allowance() {
+            self.allowances.note(self.input.bucket);
+        }
     }
 
-    /// Maximum delay of a commit that no request waits for. It is well below half of the horizon's lead.
-    pub(super) fn max_delay_ns(&self) -> i64 {
-        self.options.horizon_lead_ns / 4
+    /// The units that the bucket may have spent beyond its committed grants.
+    pub(super) fn allowance(&self) -> u64 {
+        // A successor would look for a bucket in the table that it is leaving.
+        let BucketId { limit, key } = self.input.bucket;
+        if self.origin.shares_allowance() && !self.pending.is_moving(key) {
+            self.allowances.units(limit, self.now)
+        } else {
+            0
+        }
     }
 
     /// Spends from `allowance` if it covers the resulting `uncommitted` usage. Both arguments have the same unit.
@@ -126,12 +156,7 @@ impl DecisionContext<'_> {
         }
         if self.takes() {
             self.note_load();
-
-            // A bucket that keeps spending gets a grant of its own before the allowance runs out.
-            if uncommitted > allowance / 2 && self.pending.is_queued(bucket) {
-                self.pending.request_advance(bucket, self.input.cost, 0);
-            }
-            self.pending.queue_allowance_usage(bucket, is_new, self.max_delay_ns());
+            self.pending.queue_usage(bucket, is_new);
         }
         true
     }
@@ -140,25 +165,24 @@ impl DecisionContext<'_> {
     pub(super) fn draw_on_next_entry(&mut self, is_new: bool) -> bool {
         self.awaits_commit = self.pending.has_capacity() || self.mode == DecisionMode::Checked;
         if self.awaits_commit && self.takes() {
-            self.note_load();
-            self.pending.queue_charge(self.input.bucket, self.input.cost, is_new);
+            self.request_advance();
+            self.pending.queue_charge(self.input.bucket, is_new);
         }
         self.awaits_commit
     }
 
-    /// Requests the successor of an advance that is half spent, unless it is in flight. It can wait `min_delay_ns`.
-    pub(super) fn renew_advance(&mut self, advance: Advance, min_delay_ns: i64) {
-        let bucket = self.input.bucket;
-        if !self.pending.is_in_flight(bucket) {
-            self.note_load();
-            self.pending.request_advance(bucket, self.input.cost, advance.renewal_delay_ns().max(min_delay_ns));
+    /// Requests the successor of an advance that is half spent, unless it is in flight.
+    pub(super) fn renew_advance(&mut self) {
+        if !self.pending.is_in_flight(self.input.bucket) {
+            self.request_advance();
         }
     }
 
-    /// Requests the commit of usage beyond the grants, for a request that does not wait for it.
-    pub(super) fn commit_behind(&mut self) {
+    /// Requests a grant for the bucket's usage, with a new advance for requests like this one.
+    pub(super) fn request_advance(&mut self) {
         self.note_load();
-        self.pending.request_urgently(self.input.bucket, self.input.cost);
+        let request = self.pending.request(self.input.bucket);
+        (request.cost, request.max_loss) = (request.cost.max(self.input.cost), self.origin.terms.max_loss);
     }
 
     /// Counts a new bucket against the memory cap.
@@ -173,7 +197,7 @@ impl DecisionContext<'_> {
 
     pub(super) fn admitted(&self, status: BucketStatus, units: u64, spent: SpentAt) -> Decision {
         let bucket = self.input.bucket;
-        let mark = if self.durable.is_durable(bucket.limit) && self.needs_grant() { Receipt::DURABLE } else { 0 };
+        let mark = if self.is_durable { Receipt::DURABLE } else { 0 };
         let (leadership, generation) = (self.leadership | mark, self.granted.generation);
         Decision::Admitted(status, Receipt { bucket, units, spent, taken: self.now, leadership, generation })
     }

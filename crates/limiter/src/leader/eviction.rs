@@ -21,6 +21,7 @@ impl Leader {
     /// have expired there, even without traffic. Call this once a second.
     pub fn tick(&mut self, state: &State, now: ShardTime, keys: usize) {
         self.allowances.tick();
+        self.lost.drop_expired(state, now);
         self.return_idle_advances(now);
         self.pending.release_memory();
         self.counters.release_memory();

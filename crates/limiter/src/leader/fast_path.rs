@@ -25,7 +25,13 @@ impl Leader {
             return None;
         }
         if !bucket.limit.is_inline() {
-            return self.admit_warm_configured(mode, state.horizon(), now, bucket, cost);
+            return self.admit_warm_configured(
+                mode,
+                self.terms.horizon(bucket.limit, state.horizon()),
+                now,
+                bucket,
+                cost,
+            );
         }
         let granted = state.limit(bucket.limit)?;
         match granted.algorithm {
@@ -94,7 +100,7 @@ impl Leader {
         };
         let status = Admission { pace, key: bucket.key, now, cost, takes }.apply(arrivals, is_covered)?;
         if takes && horizon.is_some() {
-            self.allowances.note(bucket, cost);
+            self.allowances.note(bucket);
         }
         Some(status)
     }

@@ -4,7 +4,7 @@
 //!
 //! - Grants are sized from the usage at the proposal, and never fall below it.
 //! - A lower grant is noted in `pending`, so nothing beyond it is spent while it is in flight.
-//! - The entry that records a budget's settlement also lowers its grant, which makes an acknowledged refund durable.
+//! - The entry that records a durable receipt's settlement also lowers its grant, which makes an acknowledged refund durable.
 
 use super::counters::Counter;
 use super::limit_usage::LimitUsage;

@@ -7,7 +7,7 @@
 //!   to counters, and allowances close only after the usage has committed.
 
 use super::Leader;
-use super::allowances::inline_horizons;
+use super::allowances::{Reach, inline_horizons};
 use super::resets::{MAX_RESETS, Resets};
 use crate::state::{HandoverData, Reset};
 use crate::{BucketId, Command, CounterWrites, Grants, Planted, ShardTime, Stamp, State};
@@ -49,7 +49,7 @@ impl Leader {
         commands.extend(rest.chunks(chunk_size).into_iter().chain(handover_data).map(grant));
         let mut closing = Grants { reset: inline_horizons(state, ShardTime::MAX).collect(), ..Grants::default() };
         self.close_allowances();
-        self.allowances.propose(&mut closing, state, stamp.at, &self.max_losses, self.options.horizon_lead_ns);
+        self.allowances.propose(&mut closing, state, false, Reach { now: stamp.at, lead_ns: 0 });
         commands.extend(Some(closing).filter(|closing| !closing.is_empty()).map(grant));
         commands.push(Command::HandOver { leadership, stamp });
         commands
@@ -100,6 +100,14 @@ impl Leader {
         for (id, generation, key, history) in &handover_data.refunds {
             if let Some((_, usage)) = self.limits.load(state, *id) {
                 usage.adopt_refunds(*generation, *key, history.clone());
+            }
+        }
+        let now = state.stamp().map_or(ShardTime::MIN, |stamp| stamp.at);
+        for (bucket, _) in &handover_data.resets {
+            if state.limit(bucket.limit).is_some_and(|granted| granted.floor() > now)
+                && let Some((granted, usage)) = self.limits.load(state, bucket.limit)
+            {
+                usage.adopt_reset(granted, bucket.key, now);
             }
         }
         self.resets = Resets::adopted(handover_data);

@@ -5,14 +5,14 @@
 //! and rescales it as a limit change would. Permits never move: all concurrency limits share one table, and each
 //! request compares the outstanding permits with its own capacity.
 //!
-//! The shard's horizon does not cover inline limits. Each bucket gets its own grant before an admission is reported, so
-//! a new leader can locate every bucket from the replicated state.
+//! The shard's horizon does not cover inline limits. A new leader locates the buckets by their grants, and
+//! `lost_allowances` accounts for those that have spent without one.
 
 use std::collections::BTreeMap;
 
-use super::Leader;
 use super::limit_usage::LimitUsage;
-use crate::state::{Grants, LimitState, Reset};
+use super::{AcquireOrigin, Leader};
+use crate::state::{Grants, LimitState};
 use crate::{
     AcquireInput, Algorithm, BucketId, BucketStatus, Key, LimitId, Planted, Receipt, Settlement, ShardTime, State,
     Table,
@@ -112,7 +112,7 @@ impl Leader {
         now: ShardTime,
         input: &AcquireInput,
         algorithm: Algorithm,
-        base: Option<Key>,
+        origin: AcquireOrigin,
     ) -> Prepared {
         let bucket = input.bucket;
         debug_assert!(bucket.limit == LimitId::inline(&algorithm), "{bucket:?} does not match its algorithm");
@@ -124,7 +124,7 @@ impl Leader {
         }
 
         let Some(location) = self.inline_limits.locations.get(bucket.key).copied() else {
-            let inherited = base.and_then(|base| self.inherited(state, base, algorithm));
+            let inherited = origin.base.and_then(|base| self.inherited(state, base, algorithm));
             if (1..=algorithm.capacity()).contains(&input.cost) {
                 self.inline_limits.locations.insert(bucket.key, Location { limit: bucket.limit, since: now });
                 if let Some(from) = inherited {
@@ -134,6 +134,7 @@ impl Leader {
                         heirs.push(bucket.key);
                     }
                 }
+                self.charge_lost_windows(state, now, bucket, algorithm, origin);
             } else if let Some(from) = inherited {
                 return Prepared::ReadOnly(self.carried(state, now, from, (granted, bucket.key)));
             }
@@ -168,7 +169,25 @@ impl Leader {
             return Prepared::Deny(BucketStatus { limit, remaining: 0, retry_after_ns, reset_after_ns: deposed_ns });
         }
         self.move_inline(state, now, from, bucket);
+        if state.algorithm(from.limit).is_some_and(|old| old.pace().is_none()) {
+            self.charge_lost_windows(state, now, bucket, algorithm, origin);
+        }
         Prepared::Ready
+    }
+
+    /// Charges a bucket that becomes paced the units that it may have spent unseen in a window.
+    fn charge_lost_windows(
+        &mut self,
+        state: &State,
+        now: ShardTime,
+        bucket: BucketId,
+        new: Algorithm,
+        origin: AcquireOrigin,
+    ) {
+        if new.pace().is_some() && origin.shares_allowance() {
+            let units = self.lost.of_bucket(state, bucket, &new, now).iter().map(|lost| lost.units).sum();
+            self.add_usage(state, now, bucket, units);
+        }
     }
 
     /// Returns whether a settlement's inline limit is still uncommitted, as happens after admissions without a quorum.
@@ -209,8 +228,8 @@ impl Leader {
         if let Some((granted, usage)) = self.limits.load(state, from.limit) {
             self.pending.withdraw(from);
             self.pending.reset(from);
-            usage.reset(granted, from.key);
-            self.resets.note_move(from, Reset { at: now, until: granted.counts_until(now) });
+            usage.reset(granted, from.key, now);
+            self.void_receipts(from, granted, now);
         }
 
         // The moving request keeps its receipt. Had the bucket left this table at this instant, a record would say so.
@@ -227,6 +246,10 @@ impl Leader {
     /// Resets an inline bucket. Any caller may do this, so it voids receipts as a move does, and cannot exhaust the
     /// records that configured limits need.
     pub(super) fn reset_inline(&mut self, state: &State, bucket: BucketId, now: ShardTime) {
+        // Even a bucket that no table holds may count a lost allowance.
+        if let Some(lifetime_ns) = self.lost.longest_count_ns(state) {
+            self.record_reset(bucket.key, lifetime_ns, now);
+        }
         let bucket = self.location(bucket);
         let Some(granted) = state.limit(bucket.limit).filter(|_| !self.pending.is_removing(bucket.limit)) else {
             return;
@@ -240,9 +263,9 @@ impl Leader {
         }
         self.pending.reset(bucket);
         if let Some((_, usage)) = self.limits.load(state, bucket.limit) {
-            usage.reset(granted, bucket.key);
+            usage.reset(granted, bucket.key, now);
         }
-        self.resets.note_move(bucket, Reset { at: now, until: granted.counts_until(now) });
+        self.void_receipts(bucket, granted, now);
     }
 
     /// The bucket under a base key, if it has usage of a limit with the same period.
@@ -260,7 +283,6 @@ impl Leader {
             && carried.carry(granted, to.key, (usage, to.key), now)
         {
             self.pending.queue_debt(to);
-            self.active = true;
         }
     }
 

@@ -250,13 +250,12 @@ impl LimitUsage {
         }
     }
 
-    /// Clears the bucket's usage. A paced bucket restarts at the floor, up to which a partitioned leader may still
-    /// spend.
-    pub(super) fn reset(&mut self, granted: &LimitState, key: Key) {
+    /// Clears the bucket's usage, including what a crash has cost it.
+    pub(super) fn reset(&mut self, granted: &LimitState, key: Key, now: ShardTime) {
         match self {
             Self::Paced(algorithm, arrivals, refunds) => {
                 let Some(pace) = algorithm.pace() else { return };
-                arrivals.set(pace, key, pace.ticks(granted.floor()));
+                arrivals.set(pace, key, pace.ticks(granted.floor().min(now)));
                 refunds.reset(key);
             }
             Self::Windowed(_, usages) => {
@@ -289,6 +288,13 @@ impl LimitUsage {
         }
     }
 
+    /// Adopts a paced bucket that an earlier leader has reset below the floor. The handover has made its ceiling exact.
+    pub(super) fn adopt_reset(&mut self, granted: &LimitState, key: Key, now: ShardTime) {
+        if let (Self::Paced(_, arrivals, _), Some(pace)) = (self, granted.algorithm.pace()) {
+            arrivals.set(pace, key, pace.ticks(granted.ceiling(key).unwrap_or(now)));
+        }
+    }
+
     /// Returns a value that changes whenever the bucket spends, or `None` if it counts as having spent all its grants.
     pub(super) fn mark(&self, key: Key) -> Option<i64> {
         match self {
@@ -305,7 +311,7 @@ impl LimitUsage {
             Self::Paced(_, arrivals, refunds) => {
                 // A bucket that has spent exactly its grants needs no table entry.
                 arrivals.sweep(keys, |key, arrival, is_rounded| {
-                    !is_pinned(key) && token_buckets::is_evictable(arrival, is_rounded, granted.start(key), now)
+                    !is_pinned(key) && token_buckets::is_evictable(arrival, is_rounded, granted, key, now)
                 });
                 refunds.drop_refilled(keys, |generation, end| has_passed(granted, generation, end, now));
             }
@@ -324,7 +330,7 @@ impl LimitUsage {
             Self::Paced(_, arrivals, _) => {
                 // The replicated state implies the usage of a bucket that has spent all its grants.
                 let is_evictable =
-                    |arrival| token_buckets::is_evictable(arrival, arrivals.is_rounded(key), granted.start(key), now);
+                    |arrival| token_buckets::is_evictable(arrival, arrivals.is_rounded(key), granted, key, now);
                 if arrivals.rounded_up(key).is_some_and(is_evictable) {
                     arrivals.remove(key);
                 }

@@ -9,12 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rustc_hash::FxHashMap;
 
-use super::advances::MAX_DELAY_NS;
 use super::withheld_refunds::Withheld;
 use crate::permits::{Permit, outstanding_units};
 use crate::state::LimitState;
 use crate::window::SliceGrant;
-use crate::{Algorithm, BucketId, Grants, LimitId, PermitId, Planted, SettlementId, SettlementRecord, ShardTime};
+use crate::{Algorithm, BucketId, Grants, Key, LimitId, PermitId, Planted, SettlementId, SettlementRecord, ShardTime};
 
 /// Maximum number of buckets tracked as having excess grants. Untracked buckets can lose more in a crash.
 const MAX_EXCESS_BUCKETS: usize = 65_536;
@@ -22,10 +21,6 @@ const MAX_EXCESS_BUCKETS: usize = 65_536;
 /// Maximum number of buckets with new grants in one log entry. With 64 slices each, the entry has 12 MB, which is below
 /// the maximum frame size between nodes.
 const MAX_ENTRY_BUCKETS: usize = 4_096;
-
-/// An entry with the usage of this many buckets is proposed early by a random part of its delay. Otherwise all shards of a
-/// node build their entries at the same instant, and requests wait for the sum.
-const JITTERED_BUCKETS: usize = 256;
 
 /// The contents of the next log entry, collected while the previous one is in flight.
 #[derive(Debug)]
@@ -35,16 +30,10 @@ pub(super) struct PendingGrants {
     serial: u64,
     /// Most decisions on rarely used buckets add to this map, and a tree would cost each several cache misses.
     buckets: FxHashMap<BucketId, GrantRequest>,
-    /// True if a bucket in `buckets` has overspent under eventual consistency.
-    has_overspending: bool,
     /// True if a response waits for the next entry, because its request was charged beyond the grants.
     has_charges: bool,
     /// True if a settlement waits for a debt in `buckets` to commit.
     is_debt_waiting: bool,
-    /// Nanoseconds after the last log entry at which the most urgent grant is due.
-    max_delay_ns: i64,
-    /// True once the jitter of the next entry is drawn.
-    is_jittered: bool,
     /// Changes that go into the next log entry verbatim, such as permits, releases, settlements and resets.
     grants: Grants,
     /// Refunds that cannot be spent yet.
@@ -65,6 +54,8 @@ pub(super) struct PendingGrants {
     returns: Vec<BucketId>,
     /// Buckets that may have excess grants after a refund or a cancelled request.
     excess: BTreeSet<BucketId>,
+    /// True if a crash must not cost one of those buckets its excess.
+    is_excess_urgent: bool,
     /// The lower grants in flight.
     lowered_ceilings: FxHashMap<BucketId, ShardTime>,
     lowered_slices: FxHashMap<BucketId, Vec<SliceGrant>>,
@@ -88,6 +79,8 @@ pub(super) struct Committed {
 pub(super) struct GrantRequest {
     /// The cost of the request that asks for a new advance; 0 if the bucket keeps the one that it has.
     pub(super) cost: u64,
+    /// The `max_loss` of that request's limit.
+    pub(super) max_loss: Option<u64>,
     /// True if the window's next slice needs a grant too.
     pub(super) next_slice: bool,
     /// True if a settlement overdrew the bucket or refunded a durable receipt. Its log entry must carry the usage.
@@ -118,11 +111,8 @@ impl PendingGrants {
             leadership,
             serial: 0,
             buckets: FxHashMap::default(),
-            has_overspending: false,
             has_charges: false,
             is_debt_waiting: false,
-            max_delay_ns: i64::MAX,
-            is_jittered: false,
             grants: Grants::default(),
             withheld: Withheld::default(),
             pending_permits: BTreeMap::new(),
@@ -133,6 +123,7 @@ impl PendingGrants {
             releases_in_flight: Vec::new(),
             returns: Vec::new(),
             excess: BTreeSet::new(),
+            is_excess_urgent: false,
             lowered_ceilings: FxHashMap::default(),
             lowered_slices: FxHashMap::default(),
             new_buckets: BTreeMap::new(),
@@ -141,10 +132,9 @@ impl PendingGrants {
         }
     }
 
-    /// How long after the last entry the grants of buckets are due, in nanoseconds; `None` if no bucket needs one.
-    pub(super) fn max_delay_ns(&self) -> Option<i64> {
-        let buckets = self.buckets.len() + self.returns.len();
-        (buckets > 0).then_some(if buckets < MAX_ENTRY_BUCKETS / 2 { self.max_delay_ns } else { 0 })
+    /// Returns whether any bucket needs other grants.
+    pub(super) fn has_buckets(&self) -> bool {
+        !self.buckets.is_empty() || !self.returns.is_empty() || !self.excess.is_empty()
     }
 
     /// Returns whether the next entry can take the usage of another bucket.
@@ -152,31 +142,23 @@ impl PendingGrants {
         self.buckets.len() < MAX_ENTRY_BUCKETS
     }
 
-    fn request_mut(&mut self, bucket: BucketId, max_delay_ns: i64) -> &mut GrantRequest {
-        self.max_delay_ns = self.max_delay_ns.min(max_delay_ns);
+    /// Requests that the bucket's grants are set to its usage, plus the advance that it has.
+    pub(super) fn request(&mut self, bucket: BucketId) -> &mut GrantRequest {
         self.buckets.entry(bucket).or_default()
     }
 
-    /// Queues the usage that a bucket spent from an allowance. `is_new` marks a newly created bucket.
-    pub(super) fn queue_allowance_usage(&mut self, bucket: BucketId, is_new: bool, max_delay_ns: i64) {
-        self.request_mut(bucket, max_delay_ns).has_uncommitted_usage = true;
-        if self.buckets.len() >= JITTERED_BUCKETS && !std::mem::replace(&mut self.is_jittered, true) {
-            // A key is a hash, so its low byte serves as a random number.
-            let jitter_ns = max_delay_ns / 512 * i64::from(bucket.key.bits() as u8);
-            self.max_delay_ns = self.max_delay_ns.min(max_delay_ns - jitter_ns);
-        }
+    /// Queues the usage that a bucket has spent beyond its grants. `is_new` marks a newly created bucket.
+    pub(super) fn queue_usage(&mut self, bucket: BucketId, is_new: bool) {
+        self.request(bucket).has_uncommitted_usage = true;
         if is_new {
             *self.new_buckets_beyond_grants.entry(bucket.limit).or_default() += 1;
         }
     }
 
-    /// Queues the usage of a request whose response waits for the next entry. `is_new` marks a newly created bucket.
-    pub(super) fn queue_charge(&mut self, bucket: BucketId, cost: u64, is_new: bool) {
-        self.request_advance(bucket, cost, 0).has_uncommitted_usage = true;
+    /// Like [`PendingGrants::queue_usage`], for a request whose response waits for the next entry.
+    pub(super) fn queue_charge(&mut self, bucket: BucketId, is_new: bool) {
+        self.queue_usage(bucket, is_new);
         self.has_charges = true;
-        if is_new {
-            *self.new_buckets_beyond_grants.entry(bucket.limit).or_default() += 1;
-        }
     }
 
     /// Returns whether a response waits for the next entry.
@@ -184,26 +166,13 @@ impl PendingGrants {
         self.has_charges
     }
 
-    /// Requests a new advance for requests of this `cost`, which can be delayed by up to `max_delay_ns`.
-    pub(super) fn request_advance(&mut self, bucket: BucketId, cost: u64, max_delay_ns: i64) -> &mut GrantRequest {
-        let request = self.request_mut(bucket, max_delay_ns);
-        request.cost = request.cost.max(cost);
-        request
-    }
-
-    /// Requests that the bucket's grants are renewed with the advance that it has, within `max_delay_ns`.
-    pub(super) fn request_within(&mut self, bucket: BucketId, max_delay_ns: i64) {
-        self.request_mut(bucket, max_delay_ns);
-    }
-
-    /// Returns whether the next log entry must not be delayed, because a caller waits for it or it reduces the loss in
-    /// a crash. Otherwise it holds only advance grants.
+    /// Returns whether the next log entry must not wait for a beat: a caller waits for it, it is half full, or it keeps a
+    /// crash from costing more than it may.
     pub(super) fn is_urgent(&self) -> bool {
-        self.has_overspending
-            || self.has_charges
-            || !self.has_capacity()
+        self.has_charges
+            || self.buckets.len() + self.returns.len() >= MAX_ENTRY_BUCKETS / 2
             || self.is_debt_waiting
-            || !self.excess.is_empty()
+            || self.is_excess_urgent
             || !self.grants.is_empty()
     }
 
@@ -237,6 +206,11 @@ impl PendingGrants {
         self.grants.reset.contains(&bucket) || self.resets_in_flight.contains(&bucket)
     }
 
+    /// Returns whether an inline bucket has left a table in an entry that is not committed.
+    pub(super) fn is_moving(&self, key: Key) -> bool {
+        self.grants.reset.iter().chain(&self.resets_in_flight).any(|bucket| bucket.key == key)
+    }
+
     /// The spendable part of a ceiling: while a lower ceiling is in flight, no more than the lower one.
     pub(super) fn spendable_ceiling(&self, bucket: BucketId, ceiling: ShardTime) -> ShardTime {
         let lowered = self.lowered_ceilings.get(&bucket).filter(|_| !Planted::SpentWhileReturning.is_made());
@@ -254,18 +228,16 @@ impl PendingGrants {
     }
 
     /// Marks a bucket so that the next log entry lowers any excess grant.
-    pub(super) fn mark_excess(&mut self, bucket: BucketId) {
+    pub(super) fn mark_excess(&mut self, bucket: BucketId, is_urgent: bool) {
+        self.is_excess_urgent |= is_urgent;
         if self.excess.len() < MAX_EXCESS_BUCKETS {
             self.excess.insert(bucket);
         }
     }
 
-    /// Queues the returns of idle buckets, for an entry that is written anyway if possible.
+    /// Queues the returns of advances.
     pub(super) fn queue_returns(&mut self, buckets: Vec<BucketId>) {
-        if !buckets.is_empty() {
-            self.max_delay_ns = self.max_delay_ns.min(MAX_DELAY_NS);
-            self.returns.extend(buckets);
-        }
+        self.returns.extend(buckets);
     }
 
     /// Records a lower ceiling as in flight.
@@ -330,22 +302,10 @@ impl PendingGrants {
         self.buckets.remove(&bucket);
     }
 
-    /// Requests an urgent grant for a bucket that overspent under eventual consistency. A crash before the commit loses
-    /// that usage.
-    pub(super) fn request_urgently(&mut self, bucket: BucketId, cost: u64) {
-        self.request_advance(bucket, cost, 0);
-        self.has_overspending = true;
-    }
-
     /// Adds the bucket's debt or durable refund to the next log entry.
     pub(super) fn queue_debt(&mut self, bucket: BucketId) {
-        self.request_mut(bucket, 0).is_in_debt = true;
+        self.request(bucket).is_in_debt = true;
         self.is_debt_waiting = true;
-    }
-
-    /// Requests a grant for the next slice of the bucket's window.
-    pub(super) fn request_next_slice(&mut self, bucket: BucketId, max_delay_ns: i64) {
-        self.request_mut(bucket, max_delay_ns).next_slice = true;
     }
 
     pub(super) fn queue_permit(&mut self, bucket: BucketId, units: u64, expires: ShardTime, claim: u128) -> PermitId {
@@ -491,10 +451,7 @@ impl PendingGrants {
         for (limit, count) in std::mem::take(&mut self.new_buckets_beyond_grants) {
             *self.new_buckets_in_flight.entry(limit).or_default() += count;
         }
-        self.max_delay_ns =
-            if self.buckets.is_empty() && self.returns.len() <= MAX_ENTRY_BUCKETS { i64::MAX } else { 0 };
-        (self.is_jittered, self.has_charges) = (false, false);
-        self.has_overspending &= !self.buckets.is_empty();
+        (self.has_charges, self.is_excess_urgent) = (false, false);
         self.is_debt_waiting &= !self.buckets.is_empty();
         self.buckets_in_flight = taken.iter().map(|(bucket, _)| *bucket).collect();
         taken
@@ -530,7 +487,6 @@ impl PendingGrants {
             !permits.is_empty()
         });
 
-        self.has_overspending = false;
         self.is_debt_waiting = self.buckets.values().any(|request| request.is_in_debt);
         self.new_buckets_in_flight.clear();
         self.removals_in_flight.clear();
@@ -547,23 +503,6 @@ impl PendingGrants {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Key;
-
-    #[test]
-    fn only_large_entries_are_early_and_by_at_most_half_their_delay() {
-        const DELAY_NS: i64 = 500_000_000;
-        let delay = |first: u128, count: usize| {
-            let mut pending = PendingGrants::new(1);
-            for bits in (first..).take(count) {
-                pending.queue_allowance_usage(BucketId::new(LimitId(0), Key::from_bits(bits)), false, DELAY_NS);
-            }
-            pending.max_delay_ns().unwrap()
-        };
-        assert_eq!(delay(9, JITTERED_BUCKETS - 1), DELAY_NS);
-
-        let delays: BTreeSet<_> = (1..=256).map(|first| delay(first, 2 * JITTERED_BUCKETS)).collect();
-        assert_eq!(delays.range(DELAY_NS / 2..=DELAY_NS).count(), 256);
-    }
 
     #[test]
     fn a_full_entry_takes_all_debts_and_usage_and_the_next_one_takes_the_rest() {
@@ -573,9 +512,9 @@ mod tests {
         let [.., in_debt, uncommitted] = all[..] else { unreachable!("there are thousands") };
         let mut granted = BTreeSet::new();
         for _ in 0..2 {
-            all.iter().for_each(|bucket| pending.request_within(*bucket, 0));
+            all.iter().for_each(|bucket| _ = pending.request(*bucket));
             pending.queue_debt(in_debt);
-            pending.queue_allowance_usage(uncommitted, false, 0);
+            pending.queue_usage(uncommitted, false);
 
             let taken: Vec<_> = pending.take_buckets().into_iter().map(|(bucket, _)| bucket).collect();
             assert!(taken.len() == MAX_ENTRY_BUCKETS && taken.is_sorted() && taken.ends_with(&[in_debt, uncommitted]));
@@ -590,11 +529,11 @@ mod tests {
     fn committed_usage_makes_a_bucket_evictable_unless_it_has_changed_since() {
         let mut pending = PendingGrants::new(1);
         let all @ [idle, spent, reset] = [1, 2, 3].map(|bits| BucketId::new(LimitId(0), Key::from_bits(bits)));
-        all.into_iter().for_each(|bucket| pending.queue_allowance_usage(bucket, true, 0));
+        all.into_iter().for_each(|bucket| pending.queue_usage(bucket, true));
         pending.take_buckets();
         assert!(pending.is_pinned(idle));
 
-        pending.queue_allowance_usage(spent, false, 0);
+        pending.queue_usage(spent, false);
         pending.reset(reset);
         let mut evictable = pending.grants_committed().evictable;
         evictable.retain(|bucket| !pending.is_pinned(*bucket));

@@ -4,20 +4,20 @@
 //!
 //! - An entry carries all charges, debts, allowance usage and writes to counters from before its proposal.
 //! - A grant that is being lowered counts as the lower one from its proposal on.
+//! - Only a response that waits starts an entry between two beats, or a change that is as urgent.
 //! - No grants are proposed while a limit change is in flight.
 
 use super::Leader;
+use super::allowances::Reach;
 use super::fitting::Fitting;
+use super::max_losses::units_ahead;
 use super::pending_grants::{Change, Committed};
-use crate::{BucketId, Command, Grants, Planted, ShardTime, Stamp, State};
-
-/// Minimum interval between log entries that hold only advance grants, in commit latencies.
-const COMMITS_PER_EARLY_ENTRY: i64 = 5;
+use crate::{Algorithm, BucketId, Command, Grants, Planted, ShardTime, Stamp, State};
 
 impl Leader {
     /// Returns one command with everything that is due. Call [`Leader::grants_committed`] before proposing again.
     ///
-    /// Advance grants are delayed by a few commit latencies so that one log entry batches more of them.
+    /// Changes that no response waits for are due only after a [`Leader::beat`].
     ///
     /// Returns `None` if a limit change is in flight, or if nothing is due. In the latter case, decide any waiting
     /// requests again immediately.
@@ -31,16 +31,14 @@ impl Leader {
             return None;
         }
 
-        let mut horizon = if self.is_horizon_due(state, stamp.at) { self.next_horizon(state, stamp.at) } else { None };
-        let is_early = self.next_early_proposal().is_some_and(|next| stamp.at < next);
-        if is_early && horizon.is_none() && !self.is_urgent() && !self.allowances.is_closing_due() {
+        if !std::mem::take(&mut self.is_beat_due) && !self.is_proposal_due() {
             return None;
         }
 
         // Under load every entry renews the horizon, so fewer buckets outrun it and wait for an entry of their own.
-        if self.active && self.allowances.is_any_busy() && self.pending.max_delay_ns().is_some() {
-            horizon = self.next_horizon(state, stamp.at);
-        }
+        let is_loaded = self.active && self.allowances.is_any_busy() && self.pending.has_buckets();
+        let is_renewed = is_loaded || self.is_horizon_due(state, stamp.at);
+        let horizon = if is_renewed { self.next_horizon(state, stamp.at) } else { None };
         assert!(horizon.is_none_or(|horizon| horizon >= stamp.at), "the proposed horizon is in the past");
 
         // Usage within the horizon needs no ceiling.
@@ -50,8 +48,10 @@ impl Leader {
             std::mem::take(&mut self.is_stamp_due) || self.pending.has_charges() || self.has_counter_waiting();
         let mut grants = self.pending.take();
         grants.horizon = horizon;
+        self.plan_allowances(state, stamp.at);
         self.fit_buckets(state, stamp.at, covered, &mut grants);
-        self.allowances.propose(&mut grants, state, stamp.at, &self.max_losses, self.options.horizon_lead_ns);
+        let reach = Reach { now: stamp.at, lead_ns: self.options.horizon_lead_ns };
+        self.allowances.propose(&mut grants, state, !self.pending.has_buckets(), reach);
         self.allowances.propose_horizons(&mut grants, state, stamp.at, &self.options);
 
         if grants.is_empty() && !is_awaited {
@@ -59,12 +59,37 @@ impl Leader {
             return None;
         }
 
-        self.last_proposal = stamp.at;
         if grants.sweep == 0 {
             self.sweeps.last_granted = stamp.at;
         }
         self.inline_limits.note_proposal(&grants);
         Some(Command::carrying(self.leadership, stamp, grants, self.counters.propose()))
+    }
+
+    /// Sizes the allowances for the next entry, and lowers the advances that a new one replaces.
+    fn plan_allowances(&mut self, state: &State, now: ShardTime) {
+        let lead_ns = self.options.horizon_lead_ns;
+        let opening = self.allowances.plan(|id| {
+            let Some(algorithm) = state.algorithm(id).filter(|_| !self.pending.is_removing(id)) else { return 0 };
+            let is_eligible = match algorithm {
+                // Otherwise the horizon already covers more than a tenth of the burst.
+                Algorithm::TokenBucket(pace) => !id.is_inline() && pace.tolerance_ns() / 10 >= lead_ns,
+                Algorithm::SlidingWindow(_) | Algorithm::FixedWindow(..) => {
+                    !id.is_inline() || self.is_finalized && !algorithm.is_counter() && !algorithm.has_quota_period()
+                }
+                Algorithm::LeakyBucket(_) | Algorithm::Concurrency { .. } => false,
+            };
+
+            // Repeated crashes must not exhaust a limit.
+            let has_lost =
+                || state.has_lost_allowance(id, now) || !self.lost.of_limit(state, id, &algorithm, now).is_empty();
+            if is_eligible && !has_lost() { units_ahead(&algorithm, self.terms.of(id).max_loss, lead_ns) } else { 0 }
+        });
+
+        // The buckets of other inline limits can lose an inline allowance too.
+        for id in opening.into_iter().filter(|_| !Planted::AllowanceBesideAdvances.is_made()) {
+            self.lower_advances(|other| *other == id || other.is_inline() && id.is_inline());
+        }
     }
 
     /// Adds the grants of the buckets that need other ones. `covered` is the horizon once the entry has committed.
@@ -74,14 +99,18 @@ impl Leader {
             let Some((granted, usage)) = self.limits.load(state, bucket.limit) else {
                 continue;
             };
-            let options = &self.options;
-            let max_units = self.max_losses.shares(bucket.limit, &granted.algorithm, options.horizon_lead_ns).advance;
+            let (options, request) = (&self.options, change.request());
+            let (inline_max_loss, algorithm) = (request.and_then(|request| request.max_loss), &granted.algorithm);
+            let max_loss = inline_max_loss.or(self.terms.of(bucket.limit).max_loss);
+            let at_stake =
+                if inline_max_loss.is_some() { 0 } else { self.allowances.at_stake(state, bucket.limit, algorithm) };
+            let max_units = units_ahead(algorithm, max_loss, options.horizon_lead_ns).saturating_sub(at_stake);
             let advance = match change {
                 Change::Request(request) => self.advances.renew(bucket, request.cost, max_units, now),
-                Change::Excess => max_units,
+                Change::Excess => self.advances.lower(bucket, max_units),
                 Change::Return => 0,
             };
-            let (pending, covered, request) = (&mut self.pending, bucket.limit.covered(covered), change.request());
+            let (pending, covered) = (&mut self.pending, self.terms.horizon(bucket.limit, covered));
             if (Fitting { grants, pending, options, now, bucket, granted, covered, advance, request }).fit(usage) {
                 self.advances.watch(bucket);
             }
@@ -111,24 +140,28 @@ impl Leader {
         released
     }
 
-    /// Returns whether [`Leader::proposal`] may have a command before [`Leader::next_early_proposal`].
-    pub fn is_proposal_due(&self, state: &State, now: ShardTime) -> bool {
-        self.is_horizon_due(state, now) || self.is_urgent()
+    /// Returns whether [`Leader::proposal`] may have a command without a beat.
+    pub fn is_proposal_due(&self) -> bool {
+        self.is_stamp_due
+            || self.pending.is_urgent()
+            || self.has_counter_waiting()
+            || !self.allowances.is_permitted && self.allowances.is_closing_due()
+    }
+
+    /// Returns whether changes wait for a [`Leader::beat`].
+    pub fn awaits_beat(&self, state: &State, now: ShardTime) -> bool {
+        !self.is_beat_due
+            && (self.pending.has_buckets() || self.is_horizon_due(state, now) || self.allowances.is_closing_due())
+    }
+
+    /// Makes the next [`Leader::proposal`] take the changes that no response waits for.
+    pub fn beat(&mut self) {
+        self.is_beat_due = true;
     }
 
     /// Makes a proposal due even if it has no grants, so that the replicas receive the current time.
     pub fn request_stamp(&mut self) {
         self.is_stamp_due = true;
-    }
-
-    fn is_urgent(&self) -> bool {
-        self.is_stamp_due || self.pending.is_urgent() || self.has_counter_waiting()
-    }
-
-    /// Returns when [`Leader::proposal`] will propose the pending advance grants, or `None` if there are none.
-    pub fn next_early_proposal(&self) -> Option<ShardTime> {
-        let min_interval_ns = self.options.commit_ns.saturating_mul(COMMITS_PER_EARLY_ENTRY);
-        self.pending.max_delay_ns().map(|max_delay_ns| self.last_proposal.plus(min_interval_ns.max(max_delay_ns)))
     }
 
     fn next_horizon(&mut self, state: &State, now: ShardTime) -> Option<ShardTime> {

@@ -9,7 +9,7 @@ use crate::{BucketId, Key, LimitId, Receipt, ShardTime, State};
 pub(super) const MAX_RESETS: usize = 65_536;
 
 /// Stands for all moved buckets without a record of their own. No bucket has this key.
-const FURTHER_MOVES: BucketId = BucketId::new(LimitId(u64::MAX), Key::VACANT);
+pub(super) const FURTHER_MOVES: BucketId = BucketId::new(LimitId(u64::MAX), Key::VACANT);
 
 /// The resets of a shard that can still affect a receipt.
 #[derive(Debug)]
@@ -49,13 +49,16 @@ impl Resets {
     }
 
     /// An inline bucket has left its table. Callers can cause any number of moves, so these fill at most half of the records.
-    /// Further moves share one record, which voids only inline receipts, and only after a handover.
-    pub(super) fn note_move(&mut self, bucket: BucketId, mut reset: Reset) {
+    /// Further moves share one record, which voids only inline receipts, and only after a change of leaders. Returns the
+    /// bucket under which the move is recorded.
+    pub(super) fn note_move(&mut self, bucket: BucketId, mut reset: Reset) -> BucketId {
         if self.by_bucket.len() < MAX_RESETS / 2 {
-            return self.note(bucket, reset);
+            self.note(bucket, reset);
+            return bucket;
         }
         reset.until = self.by_bucket.get(&FURTHER_MOVES).map_or(reset.until, |earlier| earlier.until.max(reset.until));
         self.note(FURTHER_MOVES, reset);
+        FURTHER_MOVES
     }
 
     /// The time from which every move of an inline bucket has its own record.

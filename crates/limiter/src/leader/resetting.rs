@@ -1,8 +1,10 @@
 //! Resets buckets to full.
 
 use super::Leader;
-use crate::state::Reset;
-use crate::{BucketId, Planted, SettlementId, SettlementRecord, ShardTime, State};
+use super::reset_records::{DURABLE_NS, LastReset, voiding_key};
+use super::resets::FURTHER_MOVES;
+use crate::state::{LimitState, Reset, longest_count_ns};
+use crate::{BucketId, Key, Planted, SettlementId, SettlementRecord, ShardTime, State};
 
 impl Leader {
     /// Resets a bucket to full when the next proposal commits. Until then, exact requests for the bucket wait.
@@ -20,13 +22,9 @@ impl Leader {
 
         // From now on the bucket is full, and older receipts are void.
         self.pending.reset(bucket);
-        usage.reset(granted, bucket.key);
-        if Planted::ResetForgetsReceipts.is_made() {
-            return;
-        }
-        self.resets.note(bucket, Reset { at: now, until: granted.counts_until(now) });
-        if let Some((id, record)) = self.durable.reset_record(bucket, self.leadership, now) {
-            self.pending.settle(id, record);
+        usage.reset(granted, bucket.key, now);
+        if !Planted::ResetForgetsReceipts.is_made() {
+            self.void_receipts(bucket, granted, now);
         }
     }
 
@@ -49,5 +47,31 @@ impl Leader {
     /// Returns whether a reset of the bucket is not committed yet.
     pub fn is_resetting(&self, bucket: BucketId) -> bool {
         self.pending.is_resetting(bucket)
+    }
+
+    /// Voids the receipts that a bucket has issued so far, also for a successor after a crash.
+    pub(super) fn void_receipts(&mut self, bucket: BucketId, granted: &LimitState, now: ShardTime) {
+        let reset = Reset { at: now, until: granted.counts_until(now) };
+        let noted = if bucket.limit.is_inline() {
+            self.resets.note_move(bucket, reset)
+        } else {
+            self.resets.note(bucket, reset);
+            bucket
+        };
+
+        // The previous release takes the record of a configured limit to have the longest lifetime.
+        let is_longest = noted == FURTHER_MOVES || !self.is_finalized && !bucket.limit.is_inline();
+        if !granted.algorithm.is_of_permits() && !granted.algorithm.is_counter() {
+            let lifetime_ns = if is_longest { DURABLE_NS } else { longest_count_ns(&granted.algorithm) };
+            self.record_reset(voiding_key(noted), lifetime_ns, now);
+        }
+    }
+
+    /// Adds the record of a reset to the next entry.
+    pub(super) fn record_reset(&mut self, key: Key, lifetime_ns: i64, now: ShardTime) {
+        let (id, record) = LastReset { leadership: self.leadership, at: now }.record(key, lifetime_ns);
+        if !Planted::ResetNotRecorded.is_made() {
+            self.pending.settle(id, record);
+        }
     }
 }

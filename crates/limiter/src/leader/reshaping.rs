@@ -58,9 +58,9 @@ impl Leader {
         Command::Amend { leadership, stamp, version, shapes, removed, ceilings }
     }
 
-    /// Returns the command that carries the usage of limits over to algorithms that
-    /// [need a conversion](crate::Algorithm::needs_conversion_to). Commit it as described for [`Leader::reshape`], and
-    /// before that change, which would reset these limits.
+    /// Returns the command that changes limits from or to windows. Unlike [`Leader::reshape`], it carries their usage over
+    /// to algorithms that [need a conversion](crate::Algorithm::needs_conversion_to), and a lower capacity removes lost
+    /// allowances. Commit it in the same way, and before that change.
     pub fn convert(&mut self, state: &State, stamp: Stamp, mut shapes: Vec<LimitSpec>) -> Command {
         let mut change = LimitChange::new(state, state.limits_version(), &shapes, &[], stamp.at);
         let mut ceilings = Vec::new();

@@ -9,8 +9,11 @@
 use super::Leader;
 use super::limit_change::LimitChange;
 use super::receipt_ends::converted;
+use super::reset_records::has_survived;
 use super::withheld_refunds::Freed;
-use crate::{Algorithm, Planted, Receipt, SettleError, Settled, Settlement, ShardTime, SpentAt, State};
+use crate::{
+    Algorithm, BucketId, LimitId, Planted, Receipt, SettleError, Settled, Settlement, ShardTime, SpentAt, State,
+};
 
 impl Leader {
     /// Refunds or charges the difference between the reserved and the actual cost, at most once.
@@ -89,7 +92,6 @@ impl Leader {
             return 0;
         }
 
-        self.active = true;
         self.pending.queue_debt(bucket);
         units
     }
@@ -116,7 +118,7 @@ impl Leader {
             SpentAt::Interval { .. } | SpentAt::Slice { .. } if state.honours(receipt.issuer()) => {
                 let refunded = self.refund(state, now, receipt, units).map_or(0, |(refunded, _)| refunded);
                 if refunded > 0 {
-                    self.pending.mark_excess(receipt.bucket);
+                    self.lower_grants(receipt.bucket, now);
                 }
                 refunded
             }
@@ -142,8 +144,7 @@ impl Leader {
 
     /// Refunds a durable receipt in the log entry that records its settlement. Returns the units refunded.
     fn refund_durably(&mut self, state: &State, now: ShardTime, receipt: &Receipt, units: u64) -> u64 {
-        let has_survived =
-            || self.durable.has_survived(state, receipt, now) && !Planted::CrashVoidsBudgetRefunds.is_made();
+        let has_survived = || has_survived(state, receipt, now) && !Planted::CrashVoidsRefunds.is_made();
         if !(state.honours(receipt.issuer()) || has_survived()) {
             return 0;
         }
@@ -155,8 +156,24 @@ impl Leader {
             self.pending.withheld.add(receipt.bucket, freed);
         }
         self.pending.queue_debt(receipt.bucket);
-        self.pending.mark_excess(receipt.bucket);
+        self.pending.mark_excess(receipt.bucket, true);
         refunded
+    }
+
+    /// Lowers a bucket's grants after a refund. That can wait for the beat if a crash may cost the bucket units anyway.
+    pub(super) fn lower_grants(&mut self, bucket: BucketId, now: ShardTime) {
+        let is_exact = self.advances.of(bucket).units == 0 && self.allowances.units(bucket.limit, now) == 0;
+        self.pending.mark_excess(bucket, is_exact && self.commits_refunds(bucket.limit));
+    }
+
+    /// Returns whether [`Leader::give_back`] refunds a receipt as well as a settlement does. A receipt from before a crash
+    /// needs a settlement, and so does a refund that a crash must not undo.
+    pub fn may_give_back(&self, state: &State, receipt: &Receipt) -> bool {
+        !receipt.is_of_permit() && state.honours(receipt.issuer()) && !self.commits_refunds(receipt.bucket.limit)
+    }
+
+    fn commits_refunds(&self, limit: LimitId) -> bool {
+        limit.is_inline() || self.terms.is_budget(limit) || self.terms.of(limit).is_lossless()
     }
 
     /// Returns whether a receipt may refer to an outstanding permit, whose release needs a commit. This stays true

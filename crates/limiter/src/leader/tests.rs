@@ -113,6 +113,7 @@ fn steps_and_ticks_visit_only_the_used_ones_of_9000_limits() {
     // Once their buckets have refilled, these limits cost nothing either.
     for at in (3_600..3_605).map(|seconds| seconds * SECOND) {
         leader.tick(&state, ShardTime::from_nanos(at), 1_000);
+        leader.beat();
         if let Some(command) = leader.proposal(&state, stamp(at)) {
             state.apply(&command);
             leader.grants_committed(&state);
@@ -169,9 +170,9 @@ fn used_once(algorithm: Algorithm) -> (State, Leader) {
 
     for second in 2..=5 {
         leader.tick(&state, ShardTime::from_nanos(second * SECOND), BUCKETS);
-        while leader.next_early_proposal().is_some() {
-            let due = leader.next_early_proposal().map_or(0, ShardTime::nanos);
-            commit(&mut state, &mut leader, due.max(second * SECOND));
+        while leader.awaits_beat(&state, ShardTime::from_nanos(second * SECOND)) {
+            leader.beat();
+            commit(&mut state, &mut leader, second * SECOND);
         }
     }
     (state, leader)
@@ -241,7 +242,8 @@ fn a_variant_inherits_the_usage_and_the_later_debts_of_its_base() {
     let take = |state: &mut State, leader: &mut Leader, key, base| loop {
         let input =
             AcquireInput { inline: Some(algorithm), ..exact(BucketId::new(LimitId::inline(&algorithm), key), 1) };
-        let charge = leader.charge(DecisionMode::Take, state, now, &input, AcquireOrigin { base, tenant: None });
+        let charge =
+            leader.charge(DecisionMode::Take, state, now, &input, AcquireOrigin { base, ..AcquireOrigin::default() });
         let Decision::Admitted(status, receipt) = charge.decision else {
             commit(state, leader, SECOND);
             continue;
@@ -294,6 +296,7 @@ fn a_proposal_panics_while_withheld_refunds_are_in_flight() {
     let (state, mut leader) = shard_with_any_limit();
     leader.pending.withheld.add(BucketId::new(LimitId(0), key(1)), Freed { generation: 0, slice: None, amount: 1 });
     leader.pending.withheld.propose();
+    leader.beat();
     leader.proposal(&state, stamp(SECOND));
 }
 
@@ -302,5 +305,6 @@ fn a_proposal_panics_while_withheld_refunds_are_in_flight() {
 fn a_horizon_in_the_past_panics() {
     let (state, mut leader) = shard_with_any_limit();
     (leader.active, leader.options.horizon_lead_ns) = (true, -1);
+    leader.beat();
     leader.proposal(&state, stamp(SECOND));
 }

@@ -7,14 +7,14 @@
 
 use std::cell::LazyCell;
 
-use super::advances::{Advance, MAX_DELAY_NS};
+use super::advances::Advance;
 use super::arrivals::Arrivals;
 use super::decision_context::DecisionContext;
 use super::options::LeaderOptions;
 use crate::gcra::Ticks;
 use crate::refunds::Refunds;
-use crate::state::CEILING_RETENTION_NS;
-use crate::{BucketStatus, Decision, Pace, Planted, Refusal, ShardTime, SpentAt};
+use crate::state::{CEILING_RETENTION_NS, LimitState};
+use crate::{BucketStatus, Decision, Key, Pace, Planted, Refusal, ShardTime, SpentAt};
 
 /// An advance starts no earlier than this many commit latencies from now. The time before is mostly gone when it commits.
 const COMMITS_PER_GRANT: i64 = 20;
@@ -104,7 +104,7 @@ impl DecisionContext<'_> {
         if self.takes() && self.now < self.horizon {
             self.note_load();
             if is_renewal_due(horizon, ceiling, self.options, self.now) {
-                self.pending.request_within(bucket, self.max_delay_ns());
+                self.pending.request(bucket);
             }
         }
     }
@@ -115,7 +115,7 @@ impl DecisionContext<'_> {
         let bucket = self.input.bucket;
         let whole = pace.at(end);
         let has_pending_grant = || self.pending.is_queued(bucket) || self.pending.is_in_flight(bucket);
-        let is_start = self.horizon < whole && start == whole;
+        let is_start = self.horizon.max(self.granted.floor()) < whole && start == whole;
         is_start && Arrivals::is_whole(pace, end) && !has_pending_grant()
     }
 
@@ -148,14 +148,13 @@ impl DecisionContext<'_> {
         // A ceiling that is being lowered counts as the lower one.
         let ceiling = ceiling.map(|ceiling| self.pending.spendable_ceiling(bucket, ceiling));
         let granted_until = ceiling.unwrap_or(ShardTime::MIN).max(self.horizon);
-        let allowance =
-            if self.now <= self.horizon { pace.span(self.allowances.units(bucket.limit, self.now)) } else { 0 };
         if end <= granted_until {
             if self.takes() {
-                self.request_next_ceiling(pace, end, granted_until, pace.ceil_ns(allowance));
+                self.request_next_ceiling(pace, end, granted_until);
             }
             return true;
         }
+        let allowance = if self.now <= self.horizon { pace.span(self.allowance()) } else { 0 };
         if self.draw_on_allowance(
             pace.ticks(end) - pace.ticks(granted_until.max(self.granted.floor())),
             allowance,
@@ -166,22 +165,19 @@ impl DecisionContext<'_> {
 
         let passes = !self.needs_grant() || Planted::SpendsBeforeCommit.is_made();
         if passes && self.takes() {
-            self.commit_behind();
+            self.request_advance();
         }
         passes
     }
 
     /// Renews the advance of a bucket that has spent up to `end`, if less than half of it is left.
-    fn request_next_ceiling(&mut self, pace: Pace, end: ShardTime, granted_until: ShardTime, allowance_ns: i64) {
+    fn request_next_ceiling(&mut self, pace: Pace, end: ShardTime, granted_until: ShardTime) {
         let advance = self.advances.of(self.input.bucket);
-        let left_ns = granted_until.since(end).saturating_add(allowance_ns);
+        let left_ns = granted_until.since(end);
         if is_half_spent(advance, pace, left_ns)
             && left_ns < latest_ceiling(pace, self.options, self.now).since(end) / 2
         {
-            // A bucket cannot spend what lies beyond its burst before that has refilled.
-            let unrefilled_ns =
-                granted_until.plus(pace.interval_ns()).since(self.now).saturating_sub(pace.tolerance_ns());
-            self.renew_advance(advance, (unrefilled_ns / 2).min(MAX_DELAY_NS));
+            self.renew_advance();
         }
     }
 
@@ -211,9 +207,17 @@ fn assert_within_burst(pace: Pace, end: Ticks, now: Ticks) {
 
 /// Returns whether a bucket can be evicted without loss, because it is full or has spent exactly its grants.
 ///
-/// Grants are whole nanoseconds, so they cannot describe an arrival time that `is_rounded`.
-pub(super) fn is_evictable(arrival: ShardTime, is_rounded: bool, start: ShardTime, now: ShardTime) -> bool {
-    arrival.max(start) <= now || arrival == start && !is_rounded
+/// Grants are whole nanoseconds, so they cannot describe an arrival time that `is_rounded`. Nor does the floor describe
+/// one, because a handover assumes that a bucket which was reset has only what its ceiling says.
+pub(super) fn is_evictable(
+    arrival: ShardTime,
+    is_rounded: bool,
+    granted: &LimitState,
+    key: Key,
+    now: ShardTime,
+) -> bool {
+    let start = granted.start(key);
+    arrival.max(start) <= now || arrival == start && start > granted.floor() && !is_rounded
 }
 
 /// Returns whether a bucket that has spent up to `end` needs no grant yet: the horizon covers its next unit, and the

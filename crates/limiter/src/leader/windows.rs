@@ -7,12 +7,14 @@
 
 use std::borrow::Cow;
 
-use super::advances::MAX_DELAY_NS;
 use super::decision_context::DecisionContext;
 use super::fitting::Fitting;
 use super::window_usages::{WindowUsages, exact_slices, units_granted};
 use crate::window::{Quota, Slice, SliceGrant, WindowRule, WindowUsage};
 use crate::{BucketStatus, Decision, Refusal, SpentAt};
+
+/// How long before a sliding window's slice ends the next one is granted, in nanoseconds.
+const NEXT_SLICE_LEAD_NS: i64 = 1_000_000_000;
 
 impl DecisionContext<'_> {
     pub(super) fn decide_window(&mut self, rule: WindowRule, usages: &mut WindowUsages) -> Decision {
@@ -77,9 +79,7 @@ impl DecisionContext<'_> {
         };
         let spent = used.units_in(slice.start).saturating_add(self.input.cost).saturating_add(withheld);
 
-        // A withheld refund in any slice would free part of the allowance.
-        let allowance =
-            if self.pending.withheld.contains(bucket) { 0 } else { self.allowances.units(bucket.limit, self.now) };
+        let allowance = self.allowance();
         if spent > granted_units && allowance > 0 {
             let uncommitted = |(start, units): (_, u64)| {
                 i128::from(units.saturating_sub(self.pending.spendable_units(
@@ -89,6 +89,9 @@ impl DecisionContext<'_> {
                 )))
             };
             let earlier: i128 = used.by_slice().filter(|(start, _)| *start != slice.start).map(uncommitted).sum();
+
+            // A withheld refund must not free part of the allowance.
+            let earlier = earlier + self.pending.withheld.outside(bucket, slice.start);
             if self.draw_on_allowance(earlier + i128::from(spent - granted_units), allowance.into(), is_new) {
                 return true;
             }
@@ -101,9 +104,9 @@ impl DecisionContext<'_> {
         }
 
         if spent > granted_units {
-            self.commit_behind();
+            self.request_advance();
         } else {
-            self.renew_slices(rule, slice, used, granted_units - spent + allowance);
+            self.renew_slices(rule, slice, used, granted_units - spent);
         }
         true
     }
@@ -116,22 +119,20 @@ impl DecisionContext<'_> {
         let in_next = units_granted(self.granted.slices(bucket.key), slice.end);
         let is_shared = in_next > 0 || advance.granted < slice.start;
         if left.saturating_mul(2) < (if is_shared { advance.units / 2 } else { advance.units }).min(free) {
-            self.renew_advance(advance, 0);
+            self.renew_advance();
         }
 
-        let is_late = slice.end.since(self.now) < self.now.since(slice.start).min(2 * MAX_DELAY_NS);
+        let is_late = slice.end.since(self.now) < self.now.since(slice.start).min(NEXT_SLICE_LEAD_NS);
         let is_next_needed = advance.units > 1 && in_next == 0 && matches!(rule, WindowRule::Sliding(_));
         if is_late && is_next_needed && !self.pending.is_in_flight(bucket) {
-            self.pending.request_next_slice(bucket, advance.renewal_delay_ns());
+            self.pending.request(bucket).next_slice = true;
         }
     }
 
     /// Returns the bucket's usage plus the allowances that earlier leaders may have spent.
     fn with_losses<'u>(&self, rule: WindowRule, used: &'u WindowUsage) -> Cow<'u, WindowUsage> {
         let mut counted = Cow::Borrowed(used);
-        for lost in
-            self.granted.lost_slices(self.leadership).filter(|lost| rule.grant_counts_until(lost.end) > self.now)
-        {
+        for lost in self.lost {
             counted.to_mut().spend(rule, lost.units, lost.end.plus(-1));
         }
         counted

@@ -50,9 +50,20 @@ impl Withheld {
         if self.is_empty() {
             return Some(0);
         }
-        let all = self.next.get(&bucket).into_iter().chain(self.in_flight.get(&bucket)).flatten();
-        all.map(|freed| (freed.generation == generation).then_some(if freed.slice == slice { freed.amount } else { 0 }))
+        self.of(bucket)
+            .map(|freed| {
+                (freed.generation == generation).then_some(if freed.slice == slice { freed.amount } else { 0 })
+            })
             .sum()
+    }
+
+    /// The units withheld from the other slices of a window.
+    pub(super) fn outside(&self, bucket: BucketId, slice: ShardTime) -> i128 {
+        self.of(bucket).filter(|freed| freed.slice != Some(slice)).map(|freed| freed.amount).sum()
+    }
+
+    fn of(&self, bucket: BucketId) -> impl Iterator<Item = &Freed> {
+        self.next.get(&bucket).into_iter().chain(self.in_flight.get(&bucket)).flatten()
     }
 
     /// Marks the next entry's refunds as in flight.

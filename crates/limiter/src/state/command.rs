@@ -81,8 +81,8 @@ pub enum Command {
         /// The counters' new values.
         writes: CounterWrites,
     },
-    /// Turns paced limits into windows, or windows into paced limits, and carries their usage over. The change of the
-    /// limits that needs it follows. Created by [`crate::Leader::convert`].
+    /// Changes limits from or to windows, carries their usage over, and relieves those that are lowered of lost
+    /// allowances. The change of the limits that needs it follows. Created by [`crate::Leader::convert`].
     Convert {
         /// The proposing leadership. The command is ignored if it has ended.
         leadership: u64,

@@ -226,7 +226,8 @@ impl LimitState {
                 table.iter().filter(|(_, ceiling)| **ceiling > now).map(|(key, _)| key).collect()
             }
             Granted::Slices(table) => {
-                table.iter().filter(|(_, slices)| self.is_any_live(slices, now)).map(|(key, _)| key).collect()
+                let live = table.iter().filter(|(key, slices)| *key != Key::ALLOWANCE && self.is_any_live(slices, now));
+                live.map(|(key, _)| key).collect()
             }
             Granted::Permits(_) => Vec::new(),
         }
@@ -426,7 +427,7 @@ impl LimitState {
 
 /// Returns an upper bound on how long a spent unit counts, in nanoseconds. In a sliding window, a unit counts for as
 /// long as the last unit of its slice.
-fn longest_count_ns(algorithm: &Algorithm) -> i64 {
+pub(crate) fn longest_count_ns(algorithm: &Algorithm) -> i64 {
     let windows = if algorithm.pace().is_some() { 1 } else { 2 };
     algorithm.window_ns().saturating_mul(windows)
 }

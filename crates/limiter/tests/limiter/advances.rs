@@ -8,14 +8,14 @@ use tollgate_limiter::{
 use crate::shard::{Shard, at, is_reportable, one_unit, unreported};
 
 const SECOND: i64 = 1_000_000_000;
-const DAY: i64 = 86_400 * SECOND;
+const HOUR: i64 = 3_600 * SECOND;
 
-fn daily(units: u64) -> [Algorithm; 3] {
-    let quota = Quota::new(units, DAY).unwrap();
+fn hourly(units: u64) -> [Algorithm; 3] {
+    let quota = Quota::new(units, HOUR).unwrap();
     [
         Algorithm::FixedWindow(quota, None),
         Algorithm::SlidingWindow(quota),
-        Algorithm::TokenBucket(Pace::new(units.div_ceil(1_000), DAY, units).unwrap()),
+        Algorithm::TokenBucket(Pace::new(units.div_ceil(10), HOUR, units).unwrap()),
     ]
 }
 
@@ -35,15 +35,16 @@ impl Visited {
 
     /// Each algorithm, configured and inline, and both kinds of `INCREX` windows.
     fn all(units: u64) -> impl Iterator<Item = Self> {
-        let counter = |expiry| Algorithm::counter(Quota::new(units, DAY).unwrap(), expiry);
-        let inline = daily(units).into_iter().chain([Expiry::FromFirstHit, Expiry::FromLastHit].map(counter));
-        let inline = inline.map(move |inline| Self { inline: Some(inline), ..Self::configured(daily(units)[0], None) });
-        daily(units).into_iter().map(|algorithm| Self::configured(algorithm, None)).chain(inline)
+        let counter = |expiry| Algorithm::counter(Quota::new(units, HOUR).unwrap(), expiry);
+        let inline = hourly(units).into_iter().chain([Expiry::FromFirstHit, Expiry::FromLastHit].map(counter));
+        let inline =
+            inline.map(move |inline| Self { inline: Some(inline), ..Self::configured(hourly(units)[0], None) });
+        hourly(units).into_iter().map(|algorithm| Self::configured(algorithm, None)).chain(inline)
     }
 
     fn set_max_loss(&mut self, max_loss: Option<u64>) {
         let algorithm = self.shard.state.algorithm(LimitId(0)).unwrap();
-        self.limits.put(Limit { max_loss, ..Limit::new(LimitName::new("daily").unwrap(), algorithm) });
+        self.limits.put(Limit { max_loss, ..Limit::new(LimitName::new("hourly").unwrap(), algorithm) });
         self.shard.leader.follow_limits(&self.limits);
         self.shard.leader.permit_allowances();
     }
@@ -162,6 +163,7 @@ fn a_request_during_a_return_waits_for_the_next_entry() {
 
         // This one is still covered, and the return leaves it granted.
         assert!(is_reportable(shard.charge(&input)));
+        shard.leader.beat();
         let returning = shard.leader.proposal(&shard.state, shard.stamp()).expect("the bucket was found idle");
         unreported(shard.charge(&input));
         shard.state.apply(&returning);
@@ -172,7 +174,7 @@ fn a_request_during_a_return_waits_for_the_next_entry() {
 
 #[test]
 fn max_loss_caps_the_advance_and_the_allowance_together() {
-    for algorithm in daily(1_000) {
+    for algorithm in hourly(1_000) {
         for (max_loss, is_busy) in [0, 1, 2, 5, 100].into_iter().flat_map(|units| [(units, false), (units, true)]) {
             let mut visited = Visited::configured(algorithm, Some(max_loss));
             for user in 10..if is_busy { 100 } else { 0 } {
@@ -187,7 +189,7 @@ fn max_loss_caps_the_advance_and_the_allowance_together() {
 
 #[test]
 fn a_lower_max_loss_applies_to_the_advances_that_are_out() {
-    for algorithm in daily(1_000) {
+    for algorithm in hourly(1_000) {
         let mut visited = Visited::configured(algorithm, None);
         visited.visit(1, 300);
         visited.set_max_loss(Some(0));
@@ -198,7 +200,7 @@ fn a_lower_max_loss_applies_to_the_advances_that_are_out() {
 
 #[test]
 fn a_lowered_limit_lowers_the_advances_that_are_out() {
-    for (before, after) in daily(100_000).into_iter().zip(daily(2_000)) {
+    for (before, after) in hourly(100_000).into_iter().zip(hourly(2_000)) {
         let mut visited = Visited::configured(before, None);
         visited.visit(1, 900);
         visited.shard.set_limit(LimitId(0), after);
@@ -212,7 +214,7 @@ fn a_limit_is_busy_by_the_load_of_all_shards_of_a_group() {
     let waits_in_fourth_second = |shards: usize| {
         let group = GroupLoad::default();
         let member = |_| {
-            let mut visited = Visited::configured(daily(1_000)[0], None);
+            let mut visited = Visited::configured(hourly(1_000)[0], None);
             let leader = Leader::new(visited.shard.state.leadership(), visited.shard.options.clone());
             visited.shard.leader = leader.with_group_load(group.clone());
             assert!(visited.shard.leader.sync_with(&visited.shard.state));

@@ -10,10 +10,12 @@ use crate::shard::{Shard, at, charge, decoded, encoded, one_unit};
 const SECOND: i64 = 1_000_000_000;
 const YEAR: i64 = 365 * 86_400 * SECOND;
 
+/// Limits whose allowance is a hundredth.
 pub(crate) fn limits(units: u64, per_ns: i64) -> [Limit; 3] {
     let (pace, quota) = (Pace::new(units, per_ns, units).expect("a pace"), Quota::new(units, per_ns).expect("a quota"));
+    let limit = |algorithm| Limit::new(LimitName::new("quota").expect("a name"), algorithm);
     [Algorithm::TokenBucket(pace), Algorithm::SlidingWindow(quota), Algorithm::FixedWindow(quota, None)]
-        .map(|algorithm| Limit::new(LimitName::new("quota").expect("a name"), algorithm))
+        .map(|algorithm| Limit { max_loss: Some(units / 100), ..limit(algorithm) })
 }
 
 fn key(user: u64) -> Key {
@@ -74,17 +76,19 @@ fn flooded_token_buckets_share_few_entries_and_a_crash_delays_them_within_the_pr
             for step in 0..steps {
                 shard.leader.permit_allowances();
                 admitted += u64::from(shard.acquire(key(step % 10), 1).is_ok());
-                shard.commit();
+                if step % 50 == 0 {
+                    shard.commit();
+                }
                 shard.now = shard.now.plus(SECOND / 1_000);
             }
             admitted
         };
         flood(&mut shard, 5_000);
 
-        // Each bucket admits 100 units, which would take at least 100 entries if they were granted one by one.
+        // There are 200 beats, and hardly any request waits between them.
         let before = shard.log.len();
         assert_eq!(flood(&mut shard, 10_000), 1_000);
-        assert!(shard.log.len() - before <= 80, "{} entries", shard.log.len() - before);
+        assert!(shard.log.len() - before <= 210, "{} entries", shard.log.len() - before);
 
         for _ in 0..10 {
             flood(&mut shard, 4_130);
@@ -118,19 +122,19 @@ fn a_change_keeps_the_uncommitted_usage() {
 }
 
 #[test]
-fn crashes_in_a_row_cost_a_tenth_at_most() {
+fn crashes_in_a_row_cost_one_allowance() {
     for limit in limits(1_000, YEAR) {
         let mut shard = busy(&limit);
         for _ in 0..30 {
             shard.crash();
             load(&mut shard, &limit);
         }
-        assert_eq!(remaining(&mut shard), [900, 900], "{limit:?}");
+        assert_eq!(remaining(&mut shard), [990, 990], "{limit:?}");
     }
 }
 
 #[test]
-fn a_refunded_grant_and_the_allowance_together_cost_a_tenth_at_most() {
+fn a_refund_under_an_allowance_adds_nothing_to_the_loss() {
     for limit in limits(1_000, YEAR) {
         let mut shard = busy(&limit);
         let (Decision::Admitted(_, receipt), _) = shard.decide(AcquireInput { cost: 99, ..one_unit(key(2)) }) else {
@@ -139,15 +143,16 @@ fn a_refunded_grant_and_the_allowance_together_cost_a_tenth_at_most() {
         shard.leader.give_back(&shard.state, shard.now, &receipt, 99);
         shard.commit();
         shard.crash();
-        assert!(remaining(&mut shard)[1] >= 900, "{limit:?}");
+        assert_eq!(remaining(&mut shard)[1], 990, "{limit:?}");
     }
 }
 
 #[test]
-fn small_quotas_money_and_a_max_loss_of_zero_commit_first() {
-    let strict = limits(1_000, YEAR).map(|limit| Limit { max_loss: Some(0), ..limit });
-    let money = limits(1_000, YEAR).map(|limit| Limit { unit: Unit::new("cost_micros").expect("a unit"), ..limit });
-    for limit in [limits(99, YEAR), strict, money].concat() {
+fn small_throttles_quotas_money_and_a_max_loss_of_zero_commit_first() {
+    let plain = |units, per_ns| limits(units, per_ns).map(|limit| Limit { max_loss: None, ..limit });
+    let strict = plain(1_000, 900 * SECOND).map(|limit| Limit { max_loss: Some(0), ..limit });
+    let money = plain(1_000, 60 * SECOND).map(|limit| Limit { unit: Unit::new("cost_micros").unwrap(), ..limit });
+    for limit in [plain(10, 900 * SECOND), plain(1_000_000_000, 3_601 * SECOND), strict, money].concat() {
         assert!(!load(&mut Shard::of(limit.algorithm, at(SECOND)), &limit), "{limit:?}");
     }
 }
@@ -184,6 +189,7 @@ fn random_history(limit: &Limit, seed: u64) -> Vec<(i64, u64)> {
             8..20 => shard.now = shard.now.plus(random.i64(0..SECOND / 2)),
             20..40 => match in_flight.take() {
                 None => {
+                    shard.leader.beat();
                     let command = shard.leader.proposal(&shard.state, shard.stamp());
                     in_flight = command.map(|command| (command, std::mem::take(&mut charged)));
                     assert_eq!(charged, [], "no entry follows these charges");

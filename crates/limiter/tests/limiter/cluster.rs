@@ -254,6 +254,7 @@ impl Cluster {
         let stamp = self.stamp(index);
         let node = &mut self.nodes[index];
         let Some(leader) = node.leader.as_mut().filter(|_| node.in_flight.is_none()) else { return };
+        leader.beat();
         if let Some(command) = leader.proposal(&node.state, stamp) {
             node.in_flight = Some((decoded(&encoded(&command)), None));
             node.proposed = std::mem::take(&mut node.charged);

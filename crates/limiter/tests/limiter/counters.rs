@@ -88,7 +88,10 @@ fn replies_match_redis_and_no_crash_lowers_the_count_or_the_ttl() {
                 }
                 1 if in_flight.is_none() => shard.hand_over(),
                 2 => land(&mut shard, &mut in_flight),
-                3 if in_flight.is_none() => in_flight = shard.leader.proposal(&shard.state, shard.stamp()),
+                3 if in_flight.is_none() => {
+                    shard.leader.beat();
+                    in_flight = shard.leader.proposal(&shard.state, shard.stamp());
+                }
                 4 => shard.leader.tick(&shard.state, shard.now, 100),
                 _ => {}
             }
@@ -143,7 +146,7 @@ fn a_deposed_leader_and_its_successor_share_one_bound() {
         // One window must span the whole test.
         let seconds = if expiry == Expiry::FromFirstHit { 3 } else { 1 };
         let (mut shard, algorithm) = (shard(), counter(100, seconds, expiry));
-        let mut admitted = hit(&mut shard, algorithm, 20).0 + hit(&mut shard, algorithm, 20).0;
+        let mut admitted: u64 = (0..40).map(|_| hit(&mut shard, algorithm, 1).0).sum();
         let mut deposed = std::mem::replace(&mut shard.leader, Leader::new(0, shard.options.clone()));
         let stale = shard.state.clone();
         shard.crash();
@@ -170,7 +173,7 @@ fn a_busy_counter_rarely_commits_and_stays_on_the_warm_path() {
             shard.commit();
             shard.now = shard.now.plus(MS);
         }
-        assert_eq!(waits, 3, "one commit creates the limit, one the bucket, and one finds it hot");
+        assert_eq!(waits, 2, "one commit creates the limit, and one the bucket");
         assert!(cold < 100 && shard.log.len() < 100, "{expiry:?}: {cold} cold hits, {} entries", shard.log.len());
     }
 }

@@ -106,6 +106,7 @@ fn credit_spent_while_its_grant_is_lowered_stays_spent_after_a_crash() {
         let mut shard = shard();
         let bucket = take(&mut shard, limit, 100).expect("the bucket is full").bucket;
         credit(&mut shard, limit, 50);
+        shard.leader.beat();
         let lowering = shard.leader.proposal(&shard.state, shard.stamp()).expect("the grant is excessive");
         let one = AcquireInput { bucket, inline: Some(limit), ..one_unit(key(1)) };
         let spent = (0..50).filter(|_| is_reportable(shard.charge(&one))).count();

@@ -86,6 +86,7 @@ impl Edge {
     }
 
     fn commit(&mut self, now: ShardTime) {
+        self.leader.beat();
         if let Some(command) = self.leader.proposal(&self.state, stamp(now)) {
             self.state.apply(&command);
             self.leader.sync_with(&self.state);

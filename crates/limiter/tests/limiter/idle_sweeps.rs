@@ -96,7 +96,7 @@ fn expired_settlements_are_swept() {
     let (Decision::Admitted(_, receipt), _) = shard.decide(one_unit(bucket(0))) else { panic!("the bucket is full") };
     let (id, expires) = (SettlementId::new(7, receipt.bucket.key), Some(shard.now.plus(SECOND)));
     let settlement =
-        Settlement { id, receipt, actual: 0, expires, request: 1, follows: false, max_debt: u64::MAX, inline: None };
+        Settlement { id, receipt, actual: 1, expires, request: 1, follows: false, max_debt: u64::MAX, inline: None };
     shard.leader.settle(&shard.state, shard.now, &settlement).expect("the receipt is valid");
     while shard.commit() {}
     assert!(shard.state.is_settled(id));

@@ -17,6 +17,7 @@ fn hourly() -> Algorithm {
 
 /// Proposes what is due, lets `meanwhile` happen, then commits it.
 fn commit_after(shard: &mut Shard, meanwhile: impl FnOnce(&mut Leader, &Shard)) {
+    shard.leader.beat();
     let command = shard.leader.proposal(&shard.state, shard.stamp()).expect("something is due");
     let mut leader = std::mem::replace(&mut shard.leader, Leader::new(0, shard.options.clone()));
     meanwhile(&mut leader, shard);
@@ -318,6 +319,7 @@ fn a_bucket_is_not_evicted_while_its_grant_is_being_lowered() {
             decision => panic!("{decision:?} of a whole bucket"),
         });
         assert_eq!(shard.leader.give_back(&shard.state, shard.now, &taken[0], 3), 3);
+        shard.leader.beat();
         let lowered = shard.leader.proposal(&shard.state, shard.stamp()).expect("less is to be granted");
 
         let id = SettlementId::new(7, taken[1].bucket.key);
@@ -395,12 +397,12 @@ fn a_short_sliding_window_under_steady_load_takes_one_entry_for_each_slice() {
             shard.commit();
         }
         let entries = shard.log.len() - before;
-        assert!(entries <= 34 && waits <= 4, "{entries} entries and {waits} waits for {requests} requests");
+        assert!(entries <= 36 && waits <= 4, "{entries} entries and {waits} waits for {requests} requests");
     }
 }
 
 #[test]
-fn advance_grants_are_batched_unless_a_request_waits() {
+fn advance_grants_wait_for_the_beat_unless_a_request_waits() {
     let quota = Quota::new(1_000, 3_600 * SECOND).expect("a legal quota");
     for somebody_waits in [false, true] {
         let mut shard = Shard::of(Algorithm::FixedWindow(quota, None), at(SECOND));
@@ -410,16 +412,15 @@ fn advance_grants_are_batched_unless_a_request_waits() {
             assert!(shard.acquire(key(0), 1).is_ok());
         }
 
-        let due = shard.leader.next_early_proposal().expect("less than half of a grant is left");
-        assert_eq!(due, shard.now.plus(5_000_000), "five commit times after the last entry");
+        assert!(shard.leader.awaits_beat(&shard.state, shard.now), "less than half of a grant is left");
+        assert!(!shard.commit_urgent(), "nobody waits");
         if somebody_waits {
             unreported(shard.charge(&one_unit(key(1))));
         } else {
-            assert!(!shard.commit(), "nobody waits");
-            shard.now = due;
+            shard.leader.beat();
         }
 
-        assert!(shard.commit());
-        assert_eq!(shard.leader.next_early_proposal(), None, "one entry has granted all");
+        assert!(shard.commit_urgent());
+        assert!(!shard.leader.awaits_beat(&shard.state, shard.now), "one entry has granted all");
     }
 }

@@ -7,6 +7,7 @@ mod changes;
 mod cluster;
 mod conversions;
 mod counters;
+mod crash_costs;
 mod credits;
 mod extremes;
 mod fast_path;

@@ -115,7 +115,7 @@ impl Shard {
         assert!(self.leader.sync_with(&self.state));
     }
 
-    /// Converts limit 0 to an algorithm of the other kind. Returns the number of entries.
+    /// Converts limit 0 from or to a window. Returns the number of entries.
     pub(crate) fn convert(&mut self, algorithm: Algorithm) -> usize {
         let (shape, before) = (LimitSpec::new(LimitId(0), algorithm), self.log.len());
         while self.leader.close_allowances() {
@@ -129,8 +129,14 @@ impl Shard {
         self.log.len() - before
     }
 
-    /// Commits what is due; `false` when nothing is.
+    /// Commits what is due at a beat; `false` when nothing is.
     pub(crate) fn commit(&mut self) -> bool {
+        self.leader.beat();
+        self.commit_urgent()
+    }
+
+    /// Commits what is due without a beat.
+    pub(crate) fn commit_urgent(&mut self) -> bool {
         let Some(command) = self.leader.proposal(&self.state, self.stamp()) else { return false };
         assert_eq!(self.apply(&command), Applied::Granted);
         assert!(self.leader.sync_with(&self.state));

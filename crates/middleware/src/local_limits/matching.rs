@@ -90,11 +90,12 @@ pub(super) fn inline_limit(request: &AcquireRequest<'_>, document: &LimitDocumen
     Some(Matched { bucket, limit: Arc::new(limit), cost: request.cost })
 }
 
-/// Every field of an inline limit except rate and burst, however its period is written.
+/// Every field of an inline limit except rate, burst and `max_loss`, however its period is written.
 fn identity(document: &LimitDocument) -> Option<String> {
     let period_ns = document.per.map_or(Some(MINUTE_NS), |per| per.nanos());
     let mut rest =
         LimitDocument { requests_per_minute: None, rate: None, burst_limit: None, per: None, ..document.clone() };
+    rest.max_loss = None;
     rest.by.sort();
     serde_json::to_string(&(period_ns, rest)).ok()
 }

@@ -163,7 +163,6 @@ def _check_inline(document: LimitDocument) -> None:
     _require(document.except_ in (None, {}, [], ()), "except", unsupported)
     _require(document.replaces in (None, [], ()), "replaces", unsupported)
     _require(not document.shared_strict, "shared_strict", unsupported)
-    _require(document.max_loss is None, "max_loss", unsupported)
     _require(document.scope != "region", "scope", unsupported)
 
 
@@ -402,7 +401,7 @@ def _check_max_loss(document: LimitDocument, capacity: int) -> None:
         return
     _require(document.algorithm not in _COMMITTING, "max_loss", "must be 0: this algorithm commits every unit first")
     is_ban, most = 0 in (document.rate, document.requests_per_minute), capacity // 10
-    _require(is_ban or document.max_loss <= most, "max_loss", f"must be at most {most}: a tenth of the burst or quota")
+    _require(is_ban or document.max_loss <= most, "max_loss", f"must be at most {most}: a tenth of the burst or rate")
 
 
 def _check_slices(document: LimitDocument) -> None:

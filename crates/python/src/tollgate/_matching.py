@@ -74,7 +74,7 @@ def inline_key(limit: LimitDocument, request: Request) -> int:
 
 
 def identity(limit: LimitDocument) -> bytes:
-    """The fields of an inline limit that select its buckets, in a canonical form. Rate and burst are not among them."""
+    """The fields of an inline limit that select its buckets, in a canonical form: not rate, burst or `max_loss`."""
     by = sorted(limit.by or ())
     known = _identities.get(id(limit))
     # The limit is frozen, but its list is not.
@@ -89,6 +89,7 @@ def identity(limit: LimitDocument) -> bytes:
         "by": by,
         "consistency": limit.consistency or "exact",
         "match": bool(limit.match),
+        "max_loss": None,
         "name": limit.name or "limit",
         # As on a node, `error` and `local` select the same bucket.
         "on_unavailable": limit.on_unavailable if limit.on_unavailable in ("deny", "allow") else None,

@@ -15,6 +15,8 @@ const SAME_BUCKET: &str = "differs from another inline limit of this request onl
 
 const NOTHING_TO_RESET: &str = "is missing: to reset a configured limit, use `DELETE /v1/buckets/{limit}`";
 
+const NEEDS_UPGRADE: &str = "is not supported in inline limits until the upgrade of the cluster is finalized";
+
 impl ApiService {
     /// The inline limits of a request, counted against the share of its tenant.
     ///
@@ -81,6 +83,10 @@ impl ApiService {
         let permille = self.lanes.guard().permille();
         if self.node.is_finalized() {
             return convert(permissions, request, permille);
+        }
+
+        if let Some(index) = request.inline_limits().position(|limit| limit.max_loss.is_some()) {
+            return Err(FieldError::new("max_loss", NEEDS_UPGRADE).within(request.inline_field(index)));
         }
 
         // The nodes of the previous release have another default, and cannot carry usage over to a window.

@@ -178,7 +178,7 @@ impl CallError {
     /// Returns whether a denial lasts so long that an agent should stop, instead of sleeping as for a rate limit.
     pub fn is_spent_quota(&self) -> bool {
         // After a large call, the debt of a limit per minute can take long too.
-        let is_long_term = |limit: &Limit| limit.is_ban || limit.is_quota();
+        let is_long_term = |limit: &Limit| limit.is_ban || limit.is_long_term();
         match self {
             Self::OverBudget(verdict, _) => verdict.wait() > LONGEST_CLIENT_WAIT,
             Self::Denied(verdict) => {

@@ -9,7 +9,7 @@ use tollgate_peers::environment::Event;
 use tollgate_peers::messaging::wire::Notice;
 use tollgate_peers::shard::reply::Reply;
 use tollgate_peers::span::duration;
-use tollgate_raft::{Item, Operation, Outcome};
+use tollgate_raft::{Item, Operation, Outcome, Supplier};
 use tollgate_shard::{Effect, HOLD_NS, Milestone, ShardResponse};
 
 use super::{BucketArgs, LOG_TARGET, Leadership, reply_to_all};
@@ -23,8 +23,8 @@ impl Leadership {
             Effect::Reply(reply, response) => return reply.deliver(response),
             Effect::Propose(command) => self.propose(command),
             Effect::QueryReplicas { stamp, is_witnessed } => {
-                let BucketArgs { shard, proposer, peers, .. } = &self.args;
-                let (shard, voters, peers) = (*shard, proposer.group().voters(), Arc::clone(peers));
+                let BucketArgs { shard, beat, peers, .. } = &self.args;
+                let (shard, voters, peers) = (*shard, beat.proposer().group().voters(), Arc::clone(peers));
                 let myself = self.myself.clone();
                 tokio::spawn(async move {
                     let time = clock_recovery::query_replicas(shard, stamp, voters, &peers, is_witnessed).await;
@@ -35,6 +35,8 @@ impl Leadership {
                 let wake = self.myself.send_after(duration(span_ns), || BucketMsg::Wake).abort_handle();
                 self.wake.replace(wake).iter().for_each(AbortHandle::abort);
             }
+            Effect::AwaitEntry => self.args.beat.proposer().supply([self.supplier(BucketMsg::Entry)]),
+            Effect::AwaitBeat => self.args.beat.request(self.supplier(BucketMsg::Beat)),
             Effect::InvalidateDenials(bucket) => self.invalidate_denials(bucket),
             Effect::Report(milestone) => {
                 if matches!(milestone, Milestone::HandingOver) {
@@ -52,12 +54,17 @@ impl Leadership {
         None
     }
 
+    fn supplier(&self, message: BucketMsg) -> Supplier {
+        let (myself, slot) = (self.myself.clone(), Weak::clone(&self.slot));
+        Box::new(move || message.deliver(&slot, &myself))
+    }
+
     fn propose(&mut self, command: Command) {
         tracing::trace!(target: LOG_TARGET, %command, "proposing command");
         self.args.environment.events.on(Event::Proposed { shard: self.args.shard });
         let item = Item { shard: self.args.shard, moves: self.args.moves, operation: Operation::Command(command) };
         let (myself, slot) = (self.myself.clone(), Weak::clone(&self.slot));
-        self.args.proposer.submit(item, move |outcome| {
+        self.args.beat.proposer().submit(item, move |outcome| {
             let message = BucketMsg::Completed(outcome.map(|outcome| match outcome {
                 Outcome::Applied(applied) => applied,
                 // The shard has left the group.
@@ -65,8 +72,7 @@ impl Leadership {
             }));
 
             // Handled here, the commit releases its responses and the shard's next command joins the next entry.
-            let unhandled = slot.upgrade().and_then(|slot| slot.try_handle(myself.get_id(), message));
-            unhandled.into_iter().for_each(|message| drop(myself.cast(message)));
+            message.deliver(&slot, &myself);
         });
     }
 

@@ -5,14 +5,15 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use tollgate_counters::Reply;
 use tollgate_limiter::{
-    AcquireOrigin, BucketId, BucketStatus, Correction, Credit, Receipt, Settled, Settlement, ShardId, ShardTime,
+    AcquireOrigin as LiveOrigin, BucketId, BucketStatus, Correction, Credit, Key, Receipt, Settled, Settlement,
+    ShardId, ShardTime, TenantId,
 };
 use tollgate_peers::messaging::wire::{
     ForwardedRequest as LiveForwardedRequest, ForwardedResponse as LiveForwardedResponse, PeerBatch as LivePeerBatch,
 };
 use tollgate_shard::{
-    Acquire, BucketResult as LiveBucketResult, CountFailure, Held as LiveHeld, HoldId, Outcome, RequestPart, Requester,
-    Seniority, SettleFailure, ShardRequest, ShardResponse, Unavailable,
+    Acquire, BucketResult as LiveBucketResult, CountFailure, Held as LiveHeld, HoldId, Outcome,
+    RequestPart as LiveRequestPart, Requester, Seniority, SettleFailure, ShardRequest, ShardResponse, Unavailable,
 };
 
 use super::counters::CounterStep;
@@ -75,19 +76,51 @@ frozen_enum! {
     same {
         Departed(bucket, requester), StillWaits(bucket), Refund(receipt), Release(hold), Confirm(hold),
         Settle(settlement), Return(receipt, hold), Reset(bucket, id), Renew(receipt, ttl_ns), Credit(credit),
-        Check(acquire, origin), AcquireAll(parts), Correct(bucket, id, correction),
+        Correct(bucket, id, correction),
     }
     up {
-        Request::Acquire(acquire) => ShardRequest::Acquire(acquire, AcquireOrigin::default(), None),
-        Request::AcquireFrom(acquire, origin) => ShardRequest::Acquire(acquire, origin, None),
-        Request::Queue(acquire, origin, seniority) => ShardRequest::Acquire(acquire, origin, Some(seniority)),
+        Request::Acquire(acquire) => ShardRequest::Acquire(acquire, LiveOrigin::default(), None),
+        Request::AcquireFrom(acquire, origin) => ShardRequest::Acquire(acquire, origin.up()?, None),
+        Request::Queue(acquire, origin, seniority) => ShardRequest::Acquire(acquire, origin.up()?, Some(seniority)),
+        Request::Check(acquire, origin) => ShardRequest::Check(acquire, origin.up()?),
+        Request::AcquireAll(parts) => ShardRequest::AcquireAll(parts.up()?),
         Request::Count(step) => ShardRequest::Count(Arc::new(step.up()?)),
         Request::AcquirePart(..) | Request::Keep(_) | Request::Cancel(..) => return None,
     }
     down {
-        ShardRequest::Acquire(acquire, origin, None) => Request::AcquireFrom(acquire, origin),
-        ShardRequest::Acquire(acquire, origin, Some(seniority)) => Request::Queue(acquire, origin, seniority),
+        ShardRequest::Acquire(acquire, origin, None) => Request::AcquireFrom(acquire, Frozen::down(origin)?),
+        ShardRequest::Acquire(acquire, origin, Some(seniority)) => Request::Queue(acquire, Frozen::down(origin)?, seniority),
+        ShardRequest::Check(acquire, origin) => Request::Check(acquire, Frozen::down(origin)?),
+        ShardRequest::AcquireAll(parts) => Request::AcquireAll(Frozen::down(parts)?),
         ShardRequest::Count(step) => Request::Count(Frozen::down(Arc::unwrap_or_clone(step))?),
+    }
+}
+
+#[derive(Deserialize, Serialize)]
+struct RequestPart {
+    acquire: Acquire,
+    origin: AcquireOrigin,
+    is_shadow: bool,
+}
+
+frozen_struct!(RequestPart => LiveRequestPart, same { acquire, is_shadow } frozen { origin });
+
+/// It has no terms, so the leader takes every inline limit for a throttle.
+#[derive(Deserialize, Serialize)]
+struct AcquireOrigin {
+    base: Option<Key>,
+    tenant: Option<TenantId>,
+}
+
+impl Frozen for AcquireOrigin {
+    type Live = LiveOrigin;
+
+    fn up(self) -> Option<LiveOrigin> {
+        Some(LiveOrigin { base: self.base, tenant: self.tenant, ..LiveOrigin::default() })
+    }
+
+    fn down(LiveOrigin { base, tenant, .. }: LiveOrigin) -> Option<Self> {
+        Some(Self { base, tenant })
     }
 }
 

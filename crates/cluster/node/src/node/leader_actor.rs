@@ -5,11 +5,11 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use ractor::{ActorCell, ActorProcessingErr, ActorRef};
 use tokio::sync::{oneshot, watch};
-use tollgate_bucket_actor::{BucketActor, BucketArgs, BucketMsg, BucketSettings, ShardSlot};
+use tollgate_bucket_actor::{Beat, BucketActor, BucketArgs, BucketMsg, BucketSettings, ShardSlot};
 use tollgate_limiter::Limits;
 use tollgate_metadata::GroupNumber;
 use tollgate_metadata::view::View;
-use tollgate_peers::groups::{JobGroup, OpenGroups, ShardProposer, ShardState};
+use tollgate_peers::groups::{JobGroup, OpenGroups, ShardState};
 use tollgate_peers::lease::Lease;
 use tollgate_peers::messaging::routes::Routes;
 use tollgate_peers::quorum_watch::QuorumWatch;
@@ -72,7 +72,7 @@ impl LeaderActor {
     pub(crate) async fn start_shard(
         args: &LeadershipArgs,
         HostedShard { shard, residence, state }: HostedShard<ShardState>,
-        proposer: Arc<ShardProposer>,
+        beat: Arc<Beat>,
         supervisor: ActorCell,
     ) -> Result<Self, ActorProcessingErr> {
         let LeadershipArgs { hosting, inboxes, slots, limits, settings, lease, view, .. } = args;
@@ -84,7 +84,7 @@ impl LeaderActor {
             shard,
             moves: residence.moves,
             state,
-            proposer,
+            beat,
             inbox: Arc::clone(inbox),
             limits: limits.clone(),
             settings: settings.clone(),

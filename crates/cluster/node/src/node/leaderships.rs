@@ -23,7 +23,7 @@ use ractor::{ActorId, ActorProcessingErr, ActorRef};
 use tokio::sync::oneshot;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
-use tollgate_bucket_actor::BucketMsg;
+use tollgate_bucket_actor::{Beat, BucketMsg};
 use tollgate_limiter::{Planted, ShardId};
 use tollgate_metadata::GroupNumber;
 use tollgate_metadata::handovers::Leadership;
@@ -68,8 +68,8 @@ struct LedGroup {
     leadership: LeaderId,
     since: Instant,
     phase: Phase,
-    /// For a group of shards: their proposer, and the task that reports their arrivals and departures.
-    shards: Option<(Arc<ShardProposer>, AbortHandle)>,
+    /// For a group of shards: their beat and proposer, and the task that reports their arrivals and departures.
+    shards: Option<(Arc<Beat>, AbortHandle)>,
     /// The shards that are leaving the group.
     moves: BTreeMap<ShardId, ShardMove>,
 }
@@ -90,13 +90,17 @@ impl LedGroup {
             let watch = tokio::spawn(async move {
                 while moves.changed().await.is_ok() && supervisor.cast(SupervisorMsg::ShardsChanged).is_ok() {}
             });
-            (Proposer::new(Arc::clone(group), leadership), watch.abort_handle())
+            (Beat::new(Proposer::new(Arc::clone(group), leadership)), watch.abort_handle())
         });
         Self { group, leadership, since: Instant::now(), phase: Phase::Serving, shards, moves: BTreeMap::new() }
     }
 
+    fn beat(&self) -> Option<&Arc<Beat>> {
+        self.shards.as_ref().map(|(beat, _)| beat)
+    }
+
     fn proposer(&self) -> Option<&Arc<ShardProposer>> {
-        self.shards.as_ref().map(|(proposer, _)| proposer)
+        self.beat().map(|beat| beat.proposer())
     }
 
     /// Returns whether the replica still has this leadership.
@@ -198,11 +202,11 @@ impl Leaderships {
         let (led, supervisor) = (&self.groups[&assignment.group], self.supervisor.get_cell());
         let actor = if let Some(group) = led.group.jobs() {
             LeaderActor::start_jobs(&self.args, (shard, Arc::clone(group)), assignment.leadership, supervisor).await?
-        } else if let Some(proposer) = led.proposer()
-            && let Some(hosted) = proposer.group().state().shard(shard)
+        } else if let Some(beat) = led.beat()
+            && let Some(hosted) = beat.proposer().group().state().shard(shard)
             && hosted.residence.moves == assignment.moves
         {
-            LeaderActor::start_shard(&self.args, hosted, Arc::clone(proposer), supervisor).await?
+            LeaderActor::start_shard(&self.args, hosted, Arc::clone(beat), supervisor).await?
         } else {
             return Ok(());
         };

@@ -118,11 +118,10 @@ async fn a_reservation_is_settled_once_whatever_happens_in_between() {
 }
 
 #[tokio::test]
-async fn a_reservation_from_before_a_crash_reports_no_refund() {
+async fn a_reservation_from_before_a_crash_keeps_its_refund() {
     let fixture = Fixture::start(vec![limit("slow", token_bucket(1, HOUR, 10))]).await;
     let token = fixture.reservation(&fixture.acquire("a", 6).await, 6);
     let fixture = fixture.crash_and_restart(|_| {}).await;
-    let left = fixture.acquire("a", 0).await.limits[0].status.remaining;
-    assert_eq!(fixture.settle(&token, 0).await, Ok(settled(6, 0, 0, 0)));
-    assert_eq!(fixture.acquire("a", 0).await.limits[0].status.remaining, left);
+    assert_eq!(fixture.settle(&token, 1).await, Ok(settled(6, 1, 5, 0)));
+    assert_eq!(fixture.acquire("a", 0).await.limits[0].status.remaining, 9);
 }

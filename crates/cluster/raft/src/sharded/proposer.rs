@@ -1,7 +1,8 @@
 //! Combines the proposals of a group's shards into entries.
 //!
 //! One entry is in flight at a time. An idle group sends an item immediately, and a busy one sends everything that has
-//! accumulated when the last entry commits. Entries therefore grow with the load, without a timer.
+//! accumulated when the last entry commits. Entries therefore grow with the load, without a timer. A shard can also build
+//! its item only when the entry starts, so that it includes everything that has arrived until then.
 //!
 //! # Invariants
 //!
@@ -11,7 +12,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
 use super::entry::{self, Item, Outcome};
@@ -30,6 +31,9 @@ const BACKLOG_ITEMS: usize = 512;
 /// Receives the outcome of an item, on the proposer's task.
 type Completion<M> = Box<dyn FnOnce(Result<Outcome<M>, ProposeError>) + Send>;
 
+/// Submits an item just before an entry starts, on the proposer's task.
+pub type Supplier = Box<dyn FnOnce() + Send>;
+
 /// Proposes items under one leadership.
 pub struct Proposer<M: ShardMachine> {
     group: Arc<ShardedGroup<M>>,
@@ -39,6 +43,7 @@ pub struct Proposer<M: ShardMachine> {
 
 struct Queue<M: ShardMachine> {
     items: VecDeque<(Item<M>, Completion<M>)>,
+    suppliers: Vec<Supplier>,
     /// Whether a task is committing the items.
     is_committing: bool,
 }
@@ -46,7 +51,8 @@ struct Queue<M: ShardMachine> {
 impl<M: ShardMachine> Proposer<M> {
     /// Creates the proposer of a leadership.
     pub fn new(group: Arc<ShardedGroup<M>>, leadership: LeaderId) -> Arc<Self> {
-        Arc::new(Self { group, leadership, queue: Mutex::new(Queue { items: VecDeque::new(), is_committing: false }) })
+        let queue = Queue { items: VecDeque::new(), suppliers: Vec::new(), is_committing: false };
+        Arc::new(Self { group, leadership, queue: Mutex::new(queue) })
     }
 
     /// The group.
@@ -73,6 +79,22 @@ impl<M: ShardMachine> Proposer<M> {
     ) {
         let mut queue = self.queue.lock();
         queue.items.push_back((item, Box::new(completion)));
+        self.start(queue);
+    }
+
+    /// Runs `suppliers` together before the next entry, which then has all the items that they submit.
+    pub fn supply(self: &Arc<Self>, suppliers: impl IntoIterator<Item = Supplier>) {
+        let mut queue = self.queue.lock();
+        queue.suppliers.extend(suppliers);
+        self.start(queue);
+    }
+
+    /// Returns whether an item would have to wait for an earlier entry.
+    pub fn is_committing(&self) -> bool {
+        self.queue.lock().is_committing
+    }
+
+    fn start(self: &Arc<Self>, mut queue: MutexGuard<'_, Queue<M>>) {
         if !std::mem::replace(&mut queue.is_committing, true) {
             drop(queue);
             tokio::spawn(Arc::clone(self).commit_all());
@@ -107,10 +129,14 @@ impl<M: ShardMachine> Proposer<M> {
 
     /// Encodes the waiting items. Returns `None`, and ends the task, if there are none.
     fn next_entry(&self) -> Option<(Vec<u8>, Vec<Completion<M>>)> {
-        let (item, completion) = {
+        let (item, completion) = loop {
+            let suppliers = std::mem::take(&mut self.queue.lock().suppliers);
+            suppliers.into_iter().for_each(|supply| supply());
             let mut queue = self.queue.lock();
-            queue.is_committing = !queue.items.is_empty();
-            queue.items.pop_front()?
+            if !queue.items.is_empty() || queue.suppliers.is_empty() {
+                queue.is_committing = !queue.items.is_empty();
+                break queue.items.pop_front()?;
+            }
         };
         let mut completions = vec![completion];
         let mut entry = entry::encode_entry(&item);

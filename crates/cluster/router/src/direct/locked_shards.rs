@@ -102,7 +102,7 @@ impl Acquisition<'_> {
         let needs_ttl = self.needs_parts || !request.inline.is_empty();
         let ttl_ns = if needs_ttl { *self.ttl_ns.get_or_insert_with(|| ttl_ns(limits, request.reserve)) } else { 0 };
 
-        let origin = AcquireOrigin { base: resolved.base, tenant: request.tenant };
+        let origin = AcquireOrigin::new(resolved.limit, resolved.base, request.tenant);
         let charge = shard.decide(mode, &input(request, resolved, ttl_ns), origin);
         self.awaits_commit |= charge.awaits_commit;
         (verdict.allowed, verdict.status) = match &charge.decision {

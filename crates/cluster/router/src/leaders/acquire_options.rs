@@ -104,6 +104,6 @@ impl AcquireOptions {
             inline,
             usable_ns,
         };
-        (acquire, AcquireOrigin { base, tenant: self.tenant })
+        (acquire, AcquireOrigin::new(limit, base, self.tenant))
     }
 }

@@ -3,8 +3,8 @@
 //! A leader keeps no record of a credit, so a credit is retried only if it is known to have had no effect. The
 //! receiving node drops duplicated frames.
 //!
-//! The leader responds before a credit commits, so a failover can lose it. Its units then count as usage, and can
-//! absorb part of a later credit.
+//! The leader responds before a throttle's credit commits, so a failover can lose it. Its units then count as usage, and
+//! can absorb part of a later credit.
 
 use tollgate_limiter::{BucketStatus, Credit, Matched, Planted, Refusal};
 use tollgate_peers::shard::reply::Overloaded;

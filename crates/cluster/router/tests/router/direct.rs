@@ -317,13 +317,15 @@ async fn an_own_refund_is_left_to_the_settlement_while_a_request_waits_for_it() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_own_refund_after_a_crash_returns_nothing() {
+async fn an_own_refund_after_a_crash_is_left_to_a_settlement() {
     let fixture = Fixture::start(vec![limit("a", token_bucket(1, 60 * SECOND, 9))]).await;
     let mut reservation = reserve(&fixture, "ann", 9).await;
     let fixture = fixture.crash_and_restart(|_| ()).await;
     assert_eq!(remaining(&fixture, "ann").await, [0]);
     fixture.node.router().refund_own(&mut reservation, Costs::of_requests(0));
-    assert_eq!((reservation.parts.len(), remaining(&fixture, "ann").await), (0, vec![0]));
+    assert_eq!((reservation.parts.len(), remaining(&fixture, "ann").await), (1, vec![0]));
+    assert_eq!(fixture.node.router().settle_own(&reservation, Costs::of_requests(1)).await, Ok(Vec::new()));
+    assert_eq!(remaining(&fixture, "ann").await, [8]);
 }
 
 #[tokio::test(start_paused = true)]

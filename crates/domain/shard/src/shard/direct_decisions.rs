@@ -68,12 +68,11 @@ impl<W: Waiter> Shard<W> {
     /// Refunds `units` of a receipt at the [`Shard::direct_time`], without recording a settlement. Returns `false`, and
     /// changes nothing, if the refund needs a commit, or if a waiting request or another node must learn of it.
     pub fn refund_directly(&mut self, state: &State, now: ShardTime, receipt: &Receipt, units: u64) -> bool {
-        let is_direct = !receipt.is_of_permit()
-            && !receipt.is_durable()
-            && self.waiting.is_empty_at(receipt.bucket)
+        let is_unnoticed = self.waiting.is_empty_at(receipt.bucket)
             && !self.is_held(receipt.bucket)
             && !self.cached_denials.contains(receipt.bucket, now);
         let Phase::Leading(leader) = &mut self.phase else { return false };
+        let is_direct = is_unnoticed && leader.may_give_back(state, receipt);
         if is_direct {
             leader.give_back(state, now, receipt, units);
         }
@@ -81,14 +80,14 @@ impl<W: Waiter> Shard<W> {
     }
 
     /// Returns whether direct decisions have left work for an [`Input::Decided`](crate::Input::Decided): an effect, a
-    /// sweep, a proposal or a timer.
+    /// sweep, a proposal, a beat or a timer.
     pub fn needs_step(&self, state: &State, now: ShardTime) -> bool {
         let Phase::Leading(leader) = &self.phase else { return false };
-        let needs_timer = |next: Option<ShardTime>| next.is_some_and(|next| self.wake_at.is_none_or(|set| next < set));
+        let timeout = now.plus(self.options.deadline_ns);
         !self.effects.is_empty()
             || self.is_sweep_due()
-            || needs_timer((!self.delayed.is_empty()).then(|| now.plus(self.options.deadline_ns)))
-            || self.proposed_at.is_none()
-                && (leader.is_proposal_due(state, now) || needs_timer(leader.next_early_proposal()))
+            || !self.delayed.is_empty() && self.wake_at.is_none_or(|set| timeout < set)
+            || self.proposed_at.is_none() && leader.is_proposal_due()
+            || self.needs_beat(state, now)
     }
 }

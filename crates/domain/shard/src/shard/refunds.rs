@@ -9,7 +9,7 @@ use crate::context::{Context, LeaderStep};
 use crate::delayed_replies::ReplyContent;
 use crate::request::ShardCall;
 use crate::requester::Waiter;
-use crate::response::{BucketResult, Outcome, ShardResponse, Unavailable};
+use crate::response::{BucketResult, Outcome, Unavailable};
 use crate::step::Effect;
 
 impl<W: Waiter> Shard<W> {
@@ -43,8 +43,7 @@ impl<W: Waiter> Shard<W> {
         }
     }
 
-    /// Refunds units without a receipt. The response never waits, because a waiting request can fail as `Unavailable`,
-    /// and its retry would refund the units again.
+    /// Refunds units without a receipt. The response of a quota waits for the commit.
     pub(super) fn credit(&mut self, step: &mut LeaderStep<'_>, credit: &Credit, waiter: W) {
         let (Context { state, has_lease, .. }, now) = (*step.context, step.now);
         if credit.algorithm.is_counter() && step.leader.counter(state, credit.key, now).is_some() {
@@ -62,7 +61,13 @@ impl<W: Waiter> Shard<W> {
             has_stale_denials |= self.cached_denials.contains(bucket, now);
             self.units_regained(bucket, now);
         }
-        self.reply(waiter, ShardResponse::Credited { status, has_stale_denials });
+        let content = ReplyContent::Credited { status, has_stale_denials };
+        if credit.algorithm.has_quota_period() {
+            step.leader.request_stamp();
+            self.reply_on_commit(now, waiter, content);
+        } else {
+            self.reply_committed(waiter, content, now);
+        }
     }
 
     /// Wakes a bucket's waiters and invalidates its remotely cached denials, because it may have regained units.

@@ -1,6 +1,6 @@
-//! Handles the periodic tick, and the timer for turns and deadlines.
+//! Handles the periodic tick, the group's beat, and the timer for turns and deadlines.
 
-use tollgate_limiter::{Planted, ShardTime};
+use tollgate_limiter::{Planted, ShardTime, State};
 
 use super::{CalendarCheck, Phase, Shard};
 use crate::commit_wait::Timeouts;
@@ -29,6 +29,28 @@ impl<W: Waiter> Shard<W> {
         }
         let buckets = self.plan_sweep(step.leader);
         step.leader.tick(step.context.state, step.now, buckets);
+    }
+
+    /// Makes all changes due. Those of a shard with an entry in flight wait for the next beat, or they would need an
+    /// entry of their own.
+    pub(super) fn beat(&mut self, step: &mut LeaderStep<'_>) {
+        if self.proposed_at.is_none() {
+            step.leader.beat();
+        }
+    }
+
+    /// Returns whether changes wait for a beat that the shard has yet to request.
+    pub(super) fn needs_beat(&self, state: &State, now: ShardTime) -> bool {
+        !self.is_beat_requested
+            && self.proposed_at.is_none()
+            && matches!(&self.phase, Phase::Leading(leader) if leader.awaits_beat(state, now))
+    }
+
+    pub(super) fn request_beat(&mut self, state: &State, now: ShardTime) {
+        if self.needs_beat(state, now) {
+            self.is_beat_requested = true;
+            self.effects.push(Effect::AwaitBeat);
+        }
     }
 
     /// Serves requests whose turn has come, and fails those that have timed out.
@@ -60,14 +82,6 @@ impl<W: Waiter> Shard<W> {
     pub(super) fn set_timer(&mut self, now: ShardTime) {
         let handover = self.handover_until.filter(|until| *until > now);
 
-        // Skip proposals that are already due: a timer would not unblock them.
-        let early = match &self.phase {
-            Phase::Leading(leader) if self.proposed_at.is_none() => {
-                leader.next_early_proposal().filter(|next| *next > now)
-            }
-            _ => None,
-        };
-
         // A new response times out no sooner than a deadline from now, so an earlier timer covers all of them.
         let timeouts = self.timeouts(now);
         let is_covered = self.wake_at.is_some_and(|set| set <= now.plus(timeouts.deadline_ns));
@@ -76,7 +90,6 @@ impl<W: Waiter> Shard<W> {
             .chain(self.waiting.next_wake(timeouts))
             .chain(self.holds.next_expiry())
             .chain(handover)
-            .chain(early)
             .min();
 
         // An earlier timer suffices, because the next one is set when it fires.

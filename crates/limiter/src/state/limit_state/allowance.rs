@@ -41,22 +41,31 @@ impl LimitState {
         }
     }
 
-    /// The allowances of a window that earlier leaderships left open, including expired ones.
-    pub(crate) fn lost_slices(&self, leadership: u64) -> impl Iterator<Item = &SliceGrant> {
-        self.slices(Key::ALLOWANCE)
-            .iter()
-            .filter(move |slice| slice.start != owner(leadership) && !Planted::AllowanceForgotten.is_made())
+    /// The allowances of a window that earlier leaderships left open, and that still count.
+    pub(crate) fn lost_slices(&self, leadership: u64, now: ShardTime) -> impl Iterator<Item = &SliceGrant> {
+        let is_lost = move |slice: &&SliceGrant| slice.start != owner(leadership) && self.is_any_live(&[**slice], now);
+        self.slices(Key::ALLOWANCE).iter().filter(is_lost).filter(|_| !Planted::AllowanceForgotten.is_made())
     }
 
-    /// The units that earlier leaderships still cost an unused bucket.
-    pub(crate) fn lost_units(&self, leadership: u64, now: ShardTime) -> u64 {
+    /// The leadership up to the `current` one that opened an allowance; `None` if a limit change has merged several.
+    pub(crate) fn owner_of(allowance: &SliceGrant, current: u64) -> Option<u64> {
+        u64::try_from(allowance.start.nanos()).ok().filter(|leadership| (1..=current).contains(leadership))
+    }
+
+    /// Returns whether earlier leaderships still cost an unused bucket a unit.
+    pub(crate) fn has_lost_allowance(&self, leadership: u64, now: ShardTime) -> bool {
         match self.algorithm.pace() {
-            Some(pace) => pace.units(pace.ticks(self.floor.max(now)) - pace.ticks(now)),
-            None => self
-                .lost_slices(leadership)
-                .filter(|slice| self.is_any_live(&[**slice], now))
-                .map(|slice| slice.units)
-                .sum(),
+            Some(pace) => self.floor.since(now) >= pace.interval_ns(),
+            None => self.lost_slices(leadership, now).next().is_some(),
+        }
+    }
+
+    /// Removes up to `units` from a window's lost allowances. None may be open.
+    pub(super) fn remove_lost(&mut self, mut units: u64, now: ShardTime) {
+        for slice in self.lost_slices(u64::MAX, now).copied().collect::<Vec<_>>() {
+            let removed = units.min(slice.units);
+            units -= removed;
+            self.set_slice(Key::ALLOWANCE, SliceGrant { units: slice.units - removed, ..slice }, now);
         }
     }
 

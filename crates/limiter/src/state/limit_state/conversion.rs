@@ -1,9 +1,11 @@
-//! Carries a limit's usage between a paced algorithm and a window.
+//! Carries a limit's usage between a paced algorithm and a window, and relieves a lowered limit of its lost allowances.
 //!
 //! # Invariants
 //!
 //! - The units that count at the change count as spent at that instant, rounded up.
 //! - Units that a crash has cost every bucket stay common to all: a floor becomes a lost allowance, and the reverse.
+//! - A lower capacity takes its units from those first. What a crash has hidden and what the new limit admits then fit
+//!   within the old limit.
 //! - The leader converts its memory by the same [`Conversion`], so grants that covered the usage still do.
 
 use super::allowance::owner;
@@ -44,15 +46,28 @@ impl LimitState {
             Some(pace) => Conversion { at, floor: self.floor.max(at), pace },
             None => {
                 let pace = shape.algorithm.pace()?;
-                let lost = self.live_units(self.slices(Key::ALLOWANCE), at);
+                let lost = self.live_units(self.slices(Key::ALLOWANCE), at).saturating_sub(self.lowered_by(shape));
                 Conversion { at, floor: pace.at(pace.ticks(at) + pace.span(lost)), pace }
             }
         })
     }
 
-    /// Changes the algorithm to one of the other kind, and keeps the usage.
+    fn lowered_by(&self, shape: &LimitSpec) -> u64 {
+        let capacity = if Planted::LoweredRateKeepsLoss.is_made() { 0 } else { self.algorithm.capacity() };
+        capacity.saturating_sub(shape.algorithm.capacity())
+    }
+
+    /// Changes the algorithm from or to a window, and keeps the usage.
     pub(in crate::state) fn convert(&mut self, shape: &LimitSpec, now: ShardTime) {
-        let Some(conversion) = self.conversion(shape, now) else { return };
+        let lowered_by = self.lowered_by(shape);
+        match self.conversion(shape, now) {
+            Some(conversion) => self.change_kind(shape, conversion),
+            None => self.change(shape, now),
+        }
+        self.remove_lost(lowered_by, now);
+    }
+
+    fn change_kind(&mut self, shape: &LimitSpec, conversion: Conversion) {
         let (granted, floor) = match (&self.granted, shape.home) {
             (Granted::Ceilings(ceilings), Some(home)) => (as_slices(ceilings, conversion, home), ShardTime::MIN),
             (Granted::Slices(slices), _) => (self.as_ceilings(slices, conversion), conversion.floor),
@@ -61,7 +76,7 @@ impl LimitState {
 
         let from = std::mem::replace(&mut self.algorithm, shape.algorithm);
         self.generation += 1;
-        self.note_change(Change { at: now, from });
+        self.note_change(Change { at: conversion.at, from });
         (self.floor, self.spent_before) = (floor, floor);
         self.granted = if Planted::ConversionForgetsUsage.is_made() { Granted::none(&self.algorithm) } else { granted };
     }

@@ -17,7 +17,7 @@ pub(super) const AFTER_FAULT: Duration = Duration::from_secs(4);
 /// A request without a response for this long has failed. Tollgate's clients have the same default.
 pub(super) const DEADLINE: Duration = Duration::from_secs(5);
 
-/// Large enough that a leader commits units ahead of their use, which it does not for 10 or less.
+/// What each user may take.
 const QUOTA: u64 = 20;
 
 /// It refills no unit during a measurement, and has no window that could end in one.
