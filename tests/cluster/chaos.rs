@@ -42,10 +42,11 @@ const SAVED: usize = 64;
 const SAVED_BURST: u64 = 100;
 const SPENT: u64 = 10;
 
-/// The window `daily`. The first half of its users is idle during the fault, and the others spend just before it.
-const DAILY_USERS: usize = 8;
-const DAILY_QUOTA: u64 = 1_000;
-const DAILY_SPENT: u64 = 300;
+/// The quota `daily` and the throttle `hourly`, which count the same requests. The first half of their users is idle
+/// during the fault, and the others spend just before it.
+const WINDOW_USERS: usize = 8;
+const WINDOW_RATE: u64 = 1_000;
+const WINDOW_SPENT: u64 = 300;
 
 /// A bucket has returned its advance after this long.
 const IDLE: Duration = Duration::from_secs(4);
@@ -134,8 +135,9 @@ struct Cost {
     exceeded: usize,
     lost_of_ten_a_second: u64,
     lost_of_one_a_day: u64,
-    /// Of the daily quota, by idle and by active users.
-    lost_of_quota: [u64; 2],
+    lost_of_quota: u64,
+    /// By idle and by active users.
+    lost_of_throttle: [u64; 2],
     warm_gap: Duration,
     cold_gap: Duration,
 }
@@ -166,9 +168,10 @@ impl Arena {
         let saved = json!({"match": {"endpoint": "saved"}, "by": ["user"], "rate": 1, "per": "24h",
             "burst_limit": SAVED_BURST, "on_unavailable": "deny"});
         cluster.put_limit(1, "saved", saved).await;
-        let daily = json!({"match": {"endpoint": "daily"}, "by": ["user"], "algorithm": "sliding_window",
-            "rate": DAILY_QUOTA, "per": "1d", "on_unavailable": "deny"});
-        cluster.put_limit(1, "daily", daily).await;
+        for (name, per) in [("daily", "1d"), ("hourly", "1h")] {
+            let window = json!({"match": {"endpoint": "windows"}, "by": ["user"], "rate": WINDOW_RATE, "per": per});
+            cluster.put_limit(1, name, window).await;
+        }
         let load = Load::start(&cluster).await;
         for user in 0..SAVED {
             let body = json!({"endpoint": "saved", "labels": {"user": user.to_string()}, "cost": SPENT});
@@ -189,11 +192,11 @@ impl Arena {
         Some(Self { cluster, load, probes, network, machines, disk })
     }
 
-    /// Spends a part of each user's daily quota, one request at a time.
-    async fn spend_daily(&self, users: Range<usize>) {
+    /// Spends a part of each user's windows, one request at a time.
+    async fn spend_windows(&self, users: Range<usize>) {
         for user in users {
-            let body = json!({"endpoint": "daily", "labels": {"user": user.to_string()}});
-            for _ in 0..DAILY_SPENT {
+            let body = json!({"endpoint": "windows", "labels": {"user": user.to_string()}});
+            for _ in 0..WINDOW_SPENT {
                 let response = self.cluster.post(user % 3 + 1, "/v1/acquire", body.clone()).await;
                 assert_eq!(response.status, 200, "{response:?}");
             }
@@ -334,9 +337,9 @@ impl Arena {
 /// The cost of a fault, once it has passed and all answers are exact; `None` where this machine does not allow it.
 async fn cost(fault: Fault) -> Option<Cost> {
     let mut arena = Arena::open(fault).await?;
-    arena.spend_daily(0..DAILY_USERS / 2).await;
+    arena.spend_windows(0..WINDOW_USERS / 2).await;
     sleep(IDLE).await;
-    arena.spend_daily(DAILY_USERS / 2..DAILY_USERS).await;
+    arena.spend_windows(WINDOW_USERS / 2..WINDOW_USERS).await;
     let from = arena.strike(fault).await;
     arena.cluster.exact().await;
     arena.probes.ask_only(&[1, 2, 3]);
@@ -349,9 +352,10 @@ async fn cost(fault: Fault) -> Option<Cost> {
         exceeded: violations.len(),
         lost_of_ten_a_second: waits.most_lost(from),
         lost_of_one_a_day: most_lost(&cluster, "saved", 0..SAVED, SAVED_BURST - SPENT).await,
-        lost_of_quota: [
-            most_lost(&cluster, "daily", 0..DAILY_USERS / 2, DAILY_QUOTA - DAILY_SPENT).await,
-            most_lost(&cluster, "daily", DAILY_USERS / 2..DAILY_USERS, DAILY_QUOTA - DAILY_SPENT).await,
+        lost_of_quota: most_lost(&cluster, "daily", 0..WINDOW_USERS, WINDOW_RATE - WINDOW_SPENT).await,
+        lost_of_throttle: [
+            most_lost(&cluster, "hourly", 0..WINDOW_USERS / 2, WINDOW_RATE - WINDOW_SPENT).await,
+            most_lost(&cluster, "hourly", WINDOW_USERS / 2..WINDOW_USERS, WINDOW_RATE - WINDOW_SPENT).await,
         ],
         warm_gap: waits.longest(Bucket::Warm, span),
         cold_gap: waits.longest(Bucket::Cold, span),
@@ -363,7 +367,7 @@ async fn most_lost(cluster: &Cluster, limit: &str, users: Range<usize>, expected
     let mut most = 0;
     for user in users {
         let left = cluster.remaining(1, limit, &user.to_string()).await.as_u64().expect("the bucket can be read");
-        most = most.max(expected.checked_sub(left).expect("nothing comes back within a day"));
+        most = most.max(expected.checked_sub(left).expect("nothing comes back within an hour"));
     }
     most
 }
@@ -372,20 +376,17 @@ async fn most_lost(cluster: &Cluster, limit: &str, users: Range<usize>, expected
 #[ignore = "it measures, for five minutes: cargo xtask chaos"]
 async fn faults_cost_what_this_table_says() {
     println!(
-        "| fault | over-admitted | tokens lost at 10/s | tokens lost at 1/day | quota lost, idle | quota lost, active | warm gap, ms | cold gap, ms |"
+        "| fault | over-admitted | tokens lost at 10/s | tokens lost at 1/day | quota lost | throttle lost, idle | throttle lost, active | warm gap, ms | cold gap, ms |"
     );
-    println!("|---|---|---|---|---|---|---|---|");
+    println!("|---|---|---|---|---|---|---|---|---|");
     let mut exceeded_in_all = 0;
     for fault in FAULTS {
-        let Some(Cost { exceeded, lost_of_ten_a_second, lost_of_one_a_day, lost_of_quota, warm_gap, cold_gap }) =
-            cost(fault).await
-        else {
-            continue;
-        };
+        let Some(cost) = cost(fault).await else { continue };
+        let Cost { exceeded, lost_of_ten_a_second, lost_of_one_a_day, lost_of_quota, warm_gap, cold_gap, .. } = cost;
+        let [idle, active] = cost.lost_of_throttle;
         exceeded_in_all += exceeded;
-        let [idle, active] = lost_of_quota;
         println!(
-            "| {} | {exceeded} | {lost_of_ten_a_second} | {lost_of_one_a_day} | {idle} | {active} | {} | {} |",
+            "| {} | {exceeded} | {lost_of_ten_a_second} | {lost_of_one_a_day} | {lost_of_quota} | {idle} | {active} | {} | {} |",
             fault.name(),
             warm_gap.as_millis(),
             cold_gap.as_millis(),
