@@ -11,8 +11,8 @@ use super::resets::FURTHER_MOVES;
 use crate::state::longest_count_ns;
 use crate::{BucketId, Key, Receipt, Settled, SettlementId, SettlementRecord, ShardTime, State};
 
-/// The longest time for which a receipt stays refundable across a crash, and a reset stays recorded: twice the longest
-/// reservation that a client can request.
+/// The longest time for which a receipt stays refundable across a crash: twice the longest reservation
+/// that a client can request.
 pub(super) const DURABLE_NS: i64 = 2 * 86_400_000_000_000;
 
 /// The reservation id under which each bucket's last reset is recorded. Real ids are random.
@@ -31,14 +31,13 @@ impl LastReset {
         state.settlement(SettlementId::new(LAST_RESET, key)).map(Self::from_record)
     }
 
-    /// A record holds the leadership in `actual`. It expires `charged` nanoseconds earlier than [`DURABLE_NS`] after the reset.
+    /// A record holds the leadership in `actual`. Its lifetime is [`DURABLE_NS`] less `charged`, which is signed.
     fn from_record(SettlementRecord { actual, settled, until, .. }: SettlementRecord) -> Self {
         Self { leadership: actual, at: until.plus(settled.charged.cast_signed() - DURABLE_NS) }
     }
 
     /// Returns the record of this reset for the bucket with `key`.
     pub(super) fn record(self, key: Key, lifetime_ns: i64) -> (SettlementId, SettlementRecord) {
-        let lifetime_ns = lifetime_ns.min(DURABLE_NS);
         let settled = Settled { returned: 0, charged: (DURABLE_NS - lifetime_ns).cast_unsigned() };
         let record =
             SettlementRecord { request: 0, actual: self.leadership, settled, until: self.at.plus(lifetime_ns) };

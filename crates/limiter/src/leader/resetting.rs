@@ -59,12 +59,19 @@ impl Leader {
             bucket
         };
 
-        // The previous release takes the record of a configured limit to have the longest lifetime.
-        let is_longest = noted == FURTHER_MOVES || !self.is_finalized && !bucket.limit.is_inline();
-        if !granted.algorithm.is_of_permits() && !granted.algorithm.is_counter() {
-            let lifetime_ns = if is_longest { DURABLE_NS } else { longest_count_ns(&granted.algorithm) };
-            self.record_reset(voiding_key(noted), lifetime_ns, now);
+        if granted.algorithm.is_of_permits() || granted.algorithm.is_counter() {
+            return;
         }
+
+        // The previous release takes the record of a configured limit to last as long as any receipt.
+        let lifetime_ns = if noted == FURTHER_MOVES || !self.is_finalized && !bucket.limit.is_inline() {
+            DURABLE_NS
+        } else if granted.has_lost_allowance(self.leadership, now) {
+            longest_count_ns(&granted.algorithm)
+        } else {
+            longest_count_ns(&granted.algorithm).min(DURABLE_NS)
+        };
+        self.record_reset(voiding_key(noted), lifetime_ns, now);
     }
 
     /// Adds the record of a reset to the next entry.

@@ -255,6 +255,18 @@ fn a_reset_removes_a_lost_allowance_also_for_the_next_leader() {
 }
 
 #[test]
+fn a_reset_removes_the_lost_allowance_of_a_long_window_for_good() {
+    let mut site = Site::new(algorithms(1_000, MONTH)[1], false);
+    site.limit.max_loss = Some(16);
+    site.crowd();
+    site.crash();
+    site.reset(1);
+    site.shard.now = site.shard.now.plus(MONTH / 2);
+    site.crowd();
+    assert_eq!([1, STRANGER].map(|user| site.remaining(user)), [1_000, 984]);
+}
+
+#[test]
 fn a_lowered_rate_takes_its_units_from_a_lost_allowance_first() {
     for (rate, expected) in [(5, [4, 5]), (50, [49, 50]), (96, [90, 91]), (200, [190, 191])] {
         for mut site in Site::crashed_while_busy(100) {
