@@ -144,11 +144,10 @@ def acquire(
         labels: Up to 16 labels, which select the limits and buckets. Values are at most 256 bytes of
             UTF-8. Integers and booleans are converted to strings.
         limit: An inline limit, applied in addition to the configured limits. It accepts all limit fields
-            except `prefix`, `except`, `replaces`, `scope`, `max_loss` and `shared_strict`. Its buckets
-            are keyed by prefix, endpoint and labels (those in `by`, if set). `match` accepts only
-            `{"endpoint": "*"}`, which omits the endpoint from the key. Changing the rate, the burst or
-            `adaptive` preserves usage. Any other difference, such as `per` or the optional `name`,
-            selects a separate bucket.
+            except `prefix`, `except`, `replaces`, `scope` and `shared_strict`. Its buckets are keyed by
+            prefix, endpoint and labels (those in `by`, if set). `match` accepts only `{"endpoint": "*"}`,
+            which omits the endpoint from the key. Changing the rate, the burst or `adaptive` preserves
+            usage. Any other difference, such as `per` or the optional `name`, selects a separate bucket.
         limits: Up to 16 more inline limits, in the same format as `limit`. The request is charged to all
             its limits or none.
         prefix: Namespace of the request. Each prefix has its own buckets.
@@ -201,11 +200,10 @@ def explain(
         labels: Up to 16 labels, which select the limits and buckets. Values are at most 256 bytes of
             UTF-8. Integers and booleans are converted to strings.
         limit: An inline limit, applied in addition to the configured limits. It accepts all limit fields
-            except `prefix`, `except`, `replaces`, `scope`, `max_loss` and `shared_strict`. Its buckets
-            are keyed by prefix, endpoint and labels (those in `by`, if set). `match` accepts only
-            `{"endpoint": "*"}`, which omits the endpoint from the key. Changing the rate, the burst or
-            `adaptive` preserves usage. Any other difference, such as `per` or the optional `name`,
-            selects a separate bucket.
+            except `prefix`, `except`, `replaces`, `scope` and `shared_strict`. Its buckets are keyed by
+            prefix, endpoint and labels (those in `by`, if set). `match` accepts only `{"endpoint": "*"}`,
+            which omits the endpoint from the key. Changing the rate, the burst or `adaptive` preserves
+            usage. Any other difference, such as `per` or the optional `name`, selects a separate bucket.
         limits: Up to 16 more inline limits, in the same format as `limit`. The request is charged to all
             its limits or none.
         prefix: Namespace of the request. Each prefix has its own buckets.
@@ -279,11 +277,10 @@ def acquire_batch(
         labels: Up to 16 labels, which select the limits and buckets. Values are at most 256 bytes of
             UTF-8. Integers and booleans are converted to strings.
         limit: An inline limit, applied in addition to the configured limits. It accepts all limit fields
-            except `prefix`, `except`, `replaces`, `scope`, `max_loss` and `shared_strict`. Its buckets
-            are keyed by prefix, endpoint and labels (those in `by`, if set). `match` accepts only
-            `{"endpoint": "*"}`, which omits the endpoint from the key. Changing the rate, the burst or
-            `adaptive` preserves usage. Any other difference, such as `per` or the optional `name`,
-            selects a separate bucket.
+            except `prefix`, `except`, `replaces`, `scope` and `shared_strict`. Its buckets are keyed by
+            prefix, endpoint and labels (those in `by`, if set). `match` accepts only `{"endpoint": "*"}`,
+            which omits the endpoint from the key. Changing the rate, the burst or `adaptive` preserves
+            usage. Any other difference, such as `per` or the optional `name`, selects a separate bucket.
         limits: Up to 16 more inline limits, in the same format as `limit`. The request is charged to all
             its limits or none.
         max_retries: Maximum number of times that the node retries acquiring units within `max_wait_ms`, 0
@@ -397,11 +394,10 @@ def reset(
         labels: Up to 16 labels, which select the limits and buckets. Values are at most 256 bytes of
             UTF-8. Integers and booleans are converted to strings.
         limit: An inline limit, applied in addition to the configured limits. It accepts all limit fields
-            except `prefix`, `except`, `replaces`, `scope`, `max_loss` and `shared_strict`. Its buckets
-            are keyed by prefix, endpoint and labels (those in `by`, if set). `match` accepts only
-            `{"endpoint": "*"}`, which omits the endpoint from the key. Changing the rate, the burst or
-            `adaptive` preserves usage. Any other difference, such as `per` or the optional `name`,
-            selects a separate bucket.
+            except `prefix`, `except`, `replaces`, `scope` and `shared_strict`. Its buckets are keyed by
+            prefix, endpoint and labels (those in `by`, if set). `match` accepts only `{"endpoint": "*"}`,
+            which omits the endpoint from the key. Changing the rate, the burst or `adaptive` preserves
+            usage. Any other difference, such as `per` or the optional `name`, selects a separate bucket.
         limits: Up to 16 more inline limits, in the same format as `limit`. The request is charged to all
             its limits or none.
         prefix: Namespace of the request. Each prefix has its own buckets.
@@ -453,11 +449,10 @@ def reserve(
         labels: Up to 16 labels, which select the limits and buckets. Values are at most 256 bytes of
             UTF-8. Integers and booleans are converted to strings.
         limit: An inline limit, applied in addition to the configured limits. It accepts all limit fields
-            except `prefix`, `except`, `replaces`, `scope`, `max_loss` and `shared_strict`. Its buckets
-            are keyed by prefix, endpoint and labels (those in `by`, if set). `match` accepts only
-            `{"endpoint": "*"}`, which omits the endpoint from the key. Changing the rate, the burst or
-            `adaptive` preserves usage. Any other difference, such as `per` or the optional `name`,
-            selects a separate bucket.
+            except `prefix`, `except`, `replaces`, `scope` and `shared_strict`. Its buckets are keyed by
+            prefix, endpoint and labels (those in `by`, if set). `match` accepts only `{"endpoint": "*"}`,
+            which omits the endpoint from the key. Changing the rate, the burst or `adaptive` preserves
+            usage. Any other difference, such as `per` or the optional `name`, selects a separate bucket.
         limits: Up to 16 more inline limits, in the same format as `limit`. The request is charged to all
             its limits or none.
         prefix: Namespace of the request. Each prefix has its own buckets.
@@ -592,11 +587,11 @@ def put_limit(
             as `10.0.0.0/8`, or a list of them. `endpoint` also takes a route, such as `/users/{id}`. If
             empty, the limit matches every request. Default: `{}`.
         max_debt: Maximum number of units that a settlement can charge beyond its reservation. If omitted,
-            it is ten times the burst or window quota.
+            it is ten times the burst, or of a window's rate.
         max_loss: Maximum number of unused units that a crash can cost a bucket, apart from a token
-            bucket's refill, slices and open reservations. It can be up to 10% of the burst or quota, and
-            must be 0 for `leaky_bucket` and `concurrency`. If omitted, an active bucket can lose 10% and
-            an idle one 1%. Token budgets default to 1%, and the unit `cost_micros` to 0.
+            bucket's refill and slices. It can be up to 10% of the burst or of a window's rate, and must
+            be 0 for `leaky_bucket` and `concurrency`. Default: 0 if the period exceeds an hour or the
+            limit is a budget, and otherwise just under 10%.
         on_unavailable: How requests are decided while their shard has no quorum. Default: `error`.
         per: The period of `rate`, such as `1s`, `1d` or `15 minutes`. Required if `rate` is a number
             above 0, except for `concurrency`, where it is an alternative to `ttl`. `1mo` requires
@@ -722,11 +717,11 @@ def check_limit(
             as `10.0.0.0/8`, or a list of them. `endpoint` also takes a route, such as `/users/{id}`. If
             empty, the limit matches every request. Default: `{}`.
         max_debt: Maximum number of units that a settlement can charge beyond its reservation. If omitted,
-            it is ten times the burst or window quota.
+            it is ten times the burst, or of a window's rate.
         max_loss: Maximum number of unused units that a crash can cost a bucket, apart from a token
-            bucket's refill, slices and open reservations. It can be up to 10% of the burst or quota, and
-            must be 0 for `leaky_bucket` and `concurrency`. If omitted, an active bucket can lose 10% and
-            an idle one 1%. Token budgets default to 1%, and the unit `cost_micros` to 0.
+            bucket's refill and slices. It can be up to 10% of the burst or of a window's rate, and must
+            be 0 for `leaky_bucket` and `concurrency`. Default: 0 if the period exceeds an hour or the
+            limit is a budget, and otherwise just under 10%.
         on_unavailable: How requests are decided while their shard has no quorum. Default: `error`.
         per: The period of `rate`, such as `1s`, `1d` or `15 minutes`. Required if `rate` is a number
             above 0, except for `concurrency`, where it is an alternative to `ttl`. `1mo` requires

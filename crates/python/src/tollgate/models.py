@@ -204,10 +204,10 @@ class AcquireBatchRequest:
     #: Up to 16 more inline limits, in the same format as `limit`. The request is charged to all its limits or none.
     limits: Optional[list[LimitDocument]] = None
     #: An inline limit, applied in addition to the configured limits. It accepts all limit fields except `prefix`,
-    #: `except`, `replaces`, `scope`, `max_loss` and `shared_strict`. Its buckets are keyed by prefix, endpoint and
-    #: labels (those in `by`, if set). `match` accepts only `{"endpoint": "*"}`, which omits the endpoint from the
-    #: key. Changing the rate, the burst or `adaptive` preserves usage. Any other difference, such as `per` or the
-    #: optional `name`, selects a separate bucket.
+    #: `except`, `replaces`, `scope` and `shared_strict`. Its buckets are keyed by prefix, endpoint and labels (those
+    #: in `by`, if set). `match` accepts only `{"endpoint": "*"}`, which omits the endpoint from the key. Changing the
+    #: rate, the burst or `adaptive` preserves usage. Any other difference, such as `per` or the optional `name`,
+    #: selects a separate bucket.
     limit: Optional[LimitDocument] = None
 
 
@@ -242,10 +242,10 @@ class AcquireRequest:
     #: booleans are converted to strings.
     labels: Optional[dict[str, str]] = None
     #: An inline limit, applied in addition to the configured limits. It accepts all limit fields except `prefix`,
-    #: `except`, `replaces`, `scope`, `max_loss` and `shared_strict`. Its buckets are keyed by prefix, endpoint and
-    #: labels (those in `by`, if set). `match` accepts only `{"endpoint": "*"}`, which omits the endpoint from the
-    #: key. Changing the rate, the burst or `adaptive` preserves usage. Any other difference, such as `per` or the
-    #: optional `name`, selects a separate bucket.
+    #: `except`, `replaces`, `scope` and `shared_strict`. Its buckets are keyed by prefix, endpoint and labels (those
+    #: in `by`, if set). `match` accepts only `{"endpoint": "*"}`, which omits the endpoint from the key. Changing the
+    #: rate, the burst or `adaptive` preserves usage. Any other difference, such as `per` or the optional `name`,
+    #: selects a separate bucket.
     limit: Optional[LimitDocument] = None
     #: Namespace of the request. Each prefix has its own buckets.
     prefix: Optional[str] = None
@@ -1588,7 +1588,7 @@ class LimitDocument:
     #: request. Default: `{}`.
     match: Optional[dict[str, LabelPatterns]] = None
     #: Maximum number of units that a settlement can charge beyond its reservation. If omitted, it is ten times the
-    #: burst or window quota.
+    #: burst, or of a window's rate.
     max_debt: Optional[int] = None
     #: Name of the limit in responses, headers and metrics: 1 to 64 characters from `A-Z a-z 0-9 _ . -`, not starting
     #: with a dot. Required, except in an inline limit or when the URL path supplies it.
@@ -1624,10 +1624,9 @@ class LimitDocument:
     #: The unit that the limit counts, such as `tokens`. The limit matches only requests with a cost in this unit.
     #: Default: `requests`.
     unit: Optional[str] = None
-    #: Maximum number of unused units that a crash can cost a bucket, apart from a token bucket's refill, slices and
-    #: open reservations. It can be up to 10% of the burst or quota, and must be 0 for `leaky_bucket` and
-    #: `concurrency`. If omitted, an active bucket can lose 10% and an idle one 1%. Token budgets default to 1%, and
-    #: the unit `cost_micros` to 0.
+    #: Maximum number of unused units that a crash can cost a bucket, apart from a token bucket's refill and slices.
+    #: It can be up to 10% of the burst or of a window's rate, and must be 0 for `leaky_bucket` and `concurrency`.
+    #: Default: 0 if the period exceeds an hour or the limit is a budget, and otherwise just under 10%.
     max_loss: Optional[int] = None
     #: With `region`, each region has its own buckets and admits the full limit. A request counts in the region of the
     #: node that receives it. Default: `global`.
@@ -2941,10 +2940,10 @@ class ReserveRequest:
     #: booleans are converted to strings.
     labels: Optional[dict[str, str]] = None
     #: An inline limit, applied in addition to the configured limits. It accepts all limit fields except `prefix`,
-    #: `except`, `replaces`, `scope`, `max_loss` and `shared_strict`. Its buckets are keyed by prefix, endpoint and
-    #: labels (those in `by`, if set). `match` accepts only `{"endpoint": "*"}`, which omits the endpoint from the
-    #: key. Changing the rate, the burst or `adaptive` preserves usage. Any other difference, such as `per` or the
-    #: optional `name`, selects a separate bucket.
+    #: `except`, `replaces`, `scope` and `shared_strict`. Its buckets are keyed by prefix, endpoint and labels (those
+    #: in `by`, if set). `match` accepts only `{"endpoint": "*"}`, which omits the endpoint from the key. Changing the
+    #: rate, the burst or `adaptive` preserves usage. Any other difference, such as `per` or the optional `name`,
+    #: selects a separate bucket.
     limit: Optional[LimitDocument] = None
     #: Namespace of the request. Each prefix has its own buckets.
     prefix: Optional[str] = None
