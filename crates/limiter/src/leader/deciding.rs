@@ -60,7 +60,7 @@ impl Leader {
 
         let id = input.bucket.limit;
         let is_window = matches!(usage, LimitUsage::Windowed(..)) && !algorithm.is_counter();
-        let counts_lost = is_window && origin.shares_allowance();
+        let counts_lost = (is_window || id.is_inline()) && origin.shares_allowance();
         let lost = if counts_lost { self.lost.of_bucket(state, input.bucket, &algorithm, now) } else { Lost::new() };
 
         // A successor knows neither eventual usage nor the slices that bound a refund.

@@ -79,7 +79,7 @@ pub(super) struct DecisionContext<'a> {
     pub(super) memory_usage: &'a mut MemoryUsage,
     pub(super) advances: &'a Advances,
     pub(super) allowances: &'a mut Allowances,
-    /// The allowances that earlier leaders may have spent from a window's bucket.
+    /// The allowances of windows that earlier leaders may have spent from the bucket.
     pub(super) lost: &'a [SliceGrant],
     /// True if the receipt stays refundable across a crash.
     pub(super) is_durable: bool,

@@ -11,6 +11,7 @@
 use std::collections::BTreeMap;
 
 use super::limit_usage::LimitUsage;
+use super::lost_allowances::refilled_at;
 use super::{AcquireOrigin, Leader};
 use crate::state::{Grants, LimitState};
 use crate::{
@@ -134,7 +135,6 @@ impl Leader {
                         heirs.push(bucket.key);
                     }
                 }
-                self.charge_lost_windows(state, now, bucket, algorithm, origin);
             } else if let Some(from) = inherited {
                 return Prepared::ReadOnly(self.carried(state, now, from, (granted, bucket.key)));
             }
@@ -169,25 +169,14 @@ impl Leader {
             return Prepared::Deny(BucketStatus { limit, remaining: 0, retry_after_ns, reset_after_ns: deposed_ns });
         }
         self.move_inline(state, now, from, bucket);
-        if state.algorithm(from.limit).is_some_and(|old| old.pace().is_none()) {
-            self.charge_lost_windows(state, now, bucket, algorithm, origin);
+
+        // What a bucket may have spent unseen in a window comes on top of the usage that it has carried over.
+        let was_window = state.algorithm(from.limit).is_some_and(|old| old.pace().is_none());
+        if let Some(pace) = algorithm.pace().filter(|_| was_window && origin.shares_allowance()) {
+            let refilled = refilled_at(&self.lost.of_bucket(state, bucket, &algorithm, now), pace);
+            self.add_usage(state, now, bucket, pace.units_rounded_up(pace.ticks(refilled.max(now)) - pace.ticks(now)));
         }
         Prepared::Ready
-    }
-
-    /// Charges a bucket that becomes paced the units that it may have spent unseen in a window.
-    fn charge_lost_windows(
-        &mut self,
-        state: &State,
-        now: ShardTime,
-        bucket: BucketId,
-        new: Algorithm,
-        origin: AcquireOrigin,
-    ) {
-        if new.pace().is_some() && origin.shares_allowance() {
-            let units = self.lost.of_bucket(state, bucket, &new, now).iter().map(|lost| lost.units).sum();
-            self.add_usage(state, now, bucket, units);
-        }
     }
 
     /// Returns whether a settlement's inline limit is still uncommitted, as happens after admissions without a quorum.

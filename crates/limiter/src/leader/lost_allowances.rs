@@ -15,31 +15,38 @@ use smallvec::SmallVec;
 use super::reset_records::LastReset;
 use crate::state::{LimitState, longest_count_ns};
 use crate::window::SliceGrant;
-use crate::{Algorithm, BucketId, LimitId, Planted, ShardTime, State};
+use crate::{Algorithm, BucketId, LimitId, Pace, Planted, ShardTime, State};
 
 /// The lost allowances of one bucket, at most one for each leadership.
 pub(super) type Lost = SmallVec<SliceGrant, 2>;
 
-/// The inline limits that have a lost allowance. Each was busy at a crash, so there are few.
+/// The lost allowances of inline limits.
 #[derive(Debug, Default)]
-pub(super) struct LostAllowances(Vec<LimitId>);
+pub(super) struct LostAllowances {
+    /// The limits that have one. Each was busy at a crash, so there are few.
+    limits: Vec<LimitId>,
+    /// The time by which the earlier leaders have stopped spending.
+    spent_by: ShardTime,
+}
 
 impl LostAllowances {
     /// Finds those of a leadership that begins.
     pub(super) fn at_takeover(state: &State) -> Self {
         let open = state.limits().with_allowance().filter(|(id, it)| id.is_inline() && it.algorithm.pace().is_none());
-        Self(open.map(|(id, _)| id).collect())
+        let now = state.stamp().map_or(ShardTime::MIN, |stamp| stamp.at);
+        Self { limits: open.map(|(id, _)| id).collect(), spent_by: now.plus(state.deposed_ns(now)) }
     }
 
     pub(super) fn drop_expired(&mut self, state: &State, now: ShardTime) {
-        self.0.retain(|id| state.limit(*id).is_some_and(|limit| limit.has_lost_allowance(state.leadership(), now)));
+        self.limits
+            .retain(|id| state.limit(*id).is_some_and(|limit| limit.has_lost_allowance(state.leadership(), now)));
     }
 
     /// Returns those that count in the buckets of a limit.
     pub(super) fn of_limit(&self, state: &State, id: LimitId, algorithm: &Algorithm, now: ShardTime) -> Lost {
         let mut lost = Lost::new();
         let ids = if id.is_inline() && !Planted::LossStaysWithRate.is_made() {
-            self.0.as_slice()
+            self.limits.as_slice()
         } else {
             std::slice::from_ref(&id)
         };
@@ -54,6 +61,11 @@ impl LostAllowances {
                     None => lost.extend((units > 0).then_some(SliceGrant { units, ..*slice })),
                 }
             }
+        }
+
+        // A token bucket refills from the time of use.
+        if algorithm.pace().is_some() {
+            lost.iter_mut().for_each(|slice| slice.end = slice.end.min(self.spent_by));
         }
         lost
     }
@@ -75,8 +87,14 @@ impl LostAllowances {
 
     /// Returns an upper bound on how long those of the inline limits count, or `None` if there are none.
     pub(super) fn longest_count_ns(&self, state: &State) -> Option<i64> {
-        self.0.iter().filter_map(|id| state.algorithm(*id)).map(|algorithm| longest_count_ns(&algorithm)).max()
+        self.limits.iter().filter_map(|id| state.algorithm(*id)).map(|algorithm| longest_count_ns(&algorithm)).max()
     }
+}
+
+/// Returns when a token bucket has refilled the `lost` units.
+pub(super) fn refilled_at(lost: &[SliceGrant], pace: Pace) -> ShardTime {
+    let Some(spent) = lost.iter().map(|slice| slice.end).max() else { return ShardTime::MIN };
+    pace.at(pace.ticks(spent) + pace.span(lost.iter().map(|slice| slice.units).sum()))
 }
 
 /// Returns how many `units` of an inline window's allowance a crash charges to the buckets of an `other` inline limit.

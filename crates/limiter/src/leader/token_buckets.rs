@@ -10,6 +10,7 @@ use std::cell::LazyCell;
 use super::advances::Advance;
 use super::arrivals::Arrivals;
 use super::decision_context::DecisionContext;
+use super::lost_allowances::refilled_at;
 use super::options::LeaderOptions;
 use crate::gcra::Ticks;
 use crate::refunds::Refunds;
@@ -39,7 +40,8 @@ impl DecisionContext<'_> {
         let (key, now) = (self.input.bucket.key, pace.ticks(self.now));
         let known = arrivals.get(pace, key);
         let ceiling = LazyCell::new(|| self.granted.ceiling(key));
-        let arrival = known.unwrap_or_else(|| pace.ticks(self.granted.start_from(*ceiling)));
+        let arrival =
+            known.unwrap_or_else(|| pace.ticks(self.granted.start_from(*ceiling).max(refilled_at(self.lost, pace))));
 
         // Denials and peeks need no grant.
         let wait_ns = self.paced_wait_ns(pace, passing, arrival, self.units_to_fit());

@@ -284,8 +284,15 @@ fn an_inline_bucket_that_becomes_a_token_bucket_keeps_what_it_spent_unseen() {
     assert_eq!(site.visit(1, 9), 0);
     site.crash();
     site.change(algorithms(100, HOUR)[2]);
+    assert_eq!(site.remaining(1), 91);
+    [1, 110].into_iter().for_each(|user| _ = site.visit(user, 1));
+    assert_eq!([1, 110].map(|user| site.remaining(user)), [90, 89]);
+
+    // The units refill, and are not charged again.
+    site.shard.now = site.shard.now.plus(HOUR / 5);
+    site.shard.leader.tick(&site.shard.state, site.shard.now, 1_000);
     site.visit(1, 1);
-    assert_eq!(site.remaining(1), 90);
+    assert_eq!([1, STRANGER].map(|user| site.remaining(user)), [99, 100]);
 }
 
 #[test]

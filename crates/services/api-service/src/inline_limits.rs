@@ -11,7 +11,8 @@ use tollgate_node::{InlineLimit, Request, ReserveOptions};
 
 use crate::{ApiService, NotDecided, Permissions, to_decide};
 
-const SAME_BUCKET: &str = "differs from another inline limit of this request only in rate or burst: give each a `name`";
+const SAME_BUCKET: &str =
+    "differs from another inline limit of this request only in rate, burst or `max_loss`: give each a `name`";
 
 const NOTHING_TO_RESET: &str = "is missing: to reset a configured limit, use `DELETE /v1/buckets/{limit}`";
 

@@ -155,7 +155,9 @@ def _inline_rules(text: bytes) -> tuple[Rule, ...]:
     for field, limit in by_field.items():
         require(isinstance(limit, dict), field, "must be a limit")
         rule = parse_rule(limit, within=f"{field}.")
-        problem = "differs from another inline limit of this request only in rate or burst: give each a `name`"
+        problem = (
+            "differs from another inline limit of this request only in rate, burst or `max_loss`: give each a `name`"
+        )
         require(rules.setdefault(identity(rule.document), rule) is rule, field, problem)
     return tuple(rules.values())
 
