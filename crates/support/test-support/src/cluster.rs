@@ -106,9 +106,9 @@ impl Place {
     }
 }
 
-/// Free loopback addresses for nodes with a long deadline, so that a slow debug build causes no degraded decisions.
+/// Free loopback addresses for nodes with a long deadline, so that a slow debug build or disk causes no degraded decisions.
 pub fn patient_places(nodes: usize) -> Vec<Place> {
-    places(nodes).into_iter().map(|place| place.with("TOLLGATE_CLUSTER__DEADLINE", "900ms")).collect()
+    places(nodes).into_iter().map(|place| place.with("TOLLGATE_CLUSTER__DEADLINE", "3s")).collect()
 }
 
 /// Free ports on a random loopback address. The separate address keeps outgoing connections from taking a node's port

@@ -100,7 +100,7 @@ impl Home {
         command.args(["serve", "--http", "127.0.0.1:0", "--data"]).arg(self.data());
         // A debug build on a busy machine would shed what it cannot decide in time.
         if !std::fs::read_to_string(self.config()).is_ok_and(|config| config.contains("deadline:")) {
-            command.env("TOLLGATE_CLUSTER__DEADLINE", "900ms");
+            command.env("TOLLGATE_CLUSTER__DEADLINE", "3s");
         }
         if self.config().exists() {
             command.arg("--config").arg(self.config());
