@@ -144,17 +144,12 @@ impl Leadership {
         let _entered = span.enter();
         self.update_timing(matches!(message, BucketMsg::Wake));
         self.shard.set_finalized(self.args.view.load().is_finalized);
-
-        // These messages come from the proposer between two entries.
-        let is_between_entries = matches!(message, BucketMsg::Completed(_) | BucketMsg::Entry | BucketMsg::Beat);
-        self.shard.set_group_busy(!is_between_entries && self.args.beat.proposer().is_committing());
         match message {
             BucketMsg::Drain => self.drain(),
             BucketMsg::Completed(result) => self.completed(result),
             BucketMsg::Decided => self.step(Input::Decided),
             BucketMsg::Stamp => self.step(Input::Stamp),
             BucketMsg::Wake => self.step(Input::Wake),
-            BucketMsg::Entry => self.step(Input::Entry),
             BucketMsg::Beat => self.step(Input::Beat),
             BucketMsg::RejectBuffered => self.reject_buffered(),
             BucketMsg::RunScripts => self.run_deferred_scripts(),

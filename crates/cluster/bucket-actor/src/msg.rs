@@ -20,8 +20,6 @@ pub enum BucketMsg {
     Completed(Result<Applied, ProposeError>),
     /// From a timer: a request has reached its turn or its deadline.
     Wake,
-    /// From the group's proposer: the next entry is about to start.
-    Entry,
     /// From the group's [`Beat`](crate::Beat): the changes that no response waits for are due.
     Beat,
     /// From a timer: requests that arrived before the takeover have reached their deadline.

@@ -52,10 +52,8 @@ pub struct Shard<W> {
     holds: Holds,
     cached_denials: RemotelyCachedDenials,
     pub(crate) delayed: DelayedReplies<W>,
-    /// When the command in flight was proposed, or began to wait for an [`Input::Entry`]; `None` if there is none.
+    /// When the command in flight was proposed; `None` if there is none.
     proposed_at: Option<ShardTime>,
-    /// See [`Shard::set_group_busy`].
-    is_group_busy: bool,
     /// Moving average of the commit latency.
     pub(crate) commit_ns: i64,
     /// See [`ShardTiming::commit_timeout_ns`].
@@ -130,7 +128,6 @@ impl<W: Waiter> Shard<W> {
             cached_denials: RemotelyCachedDenials::default(),
             delayed: DelayedReplies::default(),
             proposed_at: None,
-            is_group_busy: false,
             commit_ns: INITIAL_COMMIT_NS,
             round_trip_ns: 0,
             handover_until: None,
@@ -173,12 +170,6 @@ impl<W: Waiter> Shard<W> {
         self.is_finalized = is_finalized;
     }
 
-    /// Sets whether a proposal would have to wait for another entry of the group. The shard then builds its next grants only
-    /// when that entry has committed, so that the requests which arrive meanwhile share them.
-    pub fn set_group_busy(&mut self, is_busy: bool) {
-        self.is_group_busy = is_busy;
-    }
-
     /// True while the shard decides requests. In other phases, the driver should buffer them.
     pub fn is_leading(&self) -> bool {
         matches!(self.phase, Phase::Leading(_))
@@ -206,7 +197,6 @@ impl<W: Waiter> Shard<W> {
                 self.wake_at = None;
                 self.with_leader(context, Self::wake);
             }
-            Input::Entry => self.entry_starts(context),
             Input::Beat => {
                 self.is_beat_requested = false;
                 self.with_leader(context, Self::beat);

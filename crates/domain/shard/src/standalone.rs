@@ -151,11 +151,10 @@ impl StandaloneShard {
                 Effect::Propose(command) => self.in_flight = Some(command),
                 Effect::Stop(reason) => panic!("an unreplicated shard lost its leadership: {reason}"),
 
-                // No request queues, each tick is a beat, and there are no other shards or nodes.
+                // No request queues, each tick is a beat, and there are no other nodes.
                 Effect::Reply(..)
                 | Effect::QueryReplicas { .. }
                 | Effect::WakeAfter(_)
-                | Effect::AwaitEntry
                 | Effect::AwaitBeat
                 | Effect::InvalidateDenials(_)
                 | Effect::Report(_)

@@ -46,8 +46,6 @@ pub enum Input<W> {
     Committed(Applied),
     /// The timer set by [`Effect::WakeAfter`] has fired.
     Wake,
-    /// The group's next entry is about to start, after an [`Effect::AwaitEntry`].
-    Entry,
     /// The group's beat, after an [`Effect::AwaitBeat`].
     Beat,
     /// Another second has passed.
@@ -80,8 +78,6 @@ pub enum Effect<W> {
     },
     /// Send [`Input::Wake`] after this many nanoseconds, replacing any earlier timer.
     WakeAfter(i64),
-    /// Send [`Input::Entry`] when the group can start its next entry.
-    AwaitEntry,
     /// Send [`Input::Beat`] at the group's next beat, and commit the proposals of that beat in one entry.
     AwaitBeat,
     /// Invalidate other nodes' cached denials of a bucket that may have regained units.

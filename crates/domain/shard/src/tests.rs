@@ -135,7 +135,6 @@ impl Script {
                     self.wake_ns = Some(self.clocks.mono_ns + span_ns);
                     writeln!(output, "wake after {}", span(span_ns))?;
                 }
-                Effect::AwaitEntry => writeln!(output, "await the next entry")?,
                 Effect::AwaitBeat => {
                     self.beat_ns = Some(self.clocks.mono_ns + SECOND_NS / 20);
                     writeln!(output, "await the beat")?;
@@ -416,11 +415,6 @@ impl Runner for Script {
             "recovered" => self.recovered(arguments),
             "commit" => self.commit(),
             "pass" => self.pass(arguments),
-            // Another shard's entry is in flight, until `entry`.
-            "busy" | "entry" => {
-                self.shard.as_mut().ok_or("no leader")?.set_group_busy(line.name == "busy");
-                if line.name == "busy" { Ok(String::new()) } else { self.step(Input::Entry) }
-            }
             "tick" => self.step(Input::Tick),
             "sweep" => self.step(Input::Sweep),
             "hand_over" => self.step(Input::HandOver),

@@ -9,7 +9,7 @@ use tollgate_peers::environment::Event;
 use tollgate_peers::messaging::wire::Notice;
 use tollgate_peers::shard::reply::Reply;
 use tollgate_peers::span::duration;
-use tollgate_raft::{Item, Operation, Outcome, Supplier};
+use tollgate_raft::{Item, Operation, Outcome};
 use tollgate_shard::{Effect, HOLD_NS, Milestone, ShardResponse};
 
 use super::{BucketArgs, LOG_TARGET, Leadership, reply_to_all};
@@ -35,8 +35,10 @@ impl Leadership {
                 let wake = self.myself.send_after(duration(span_ns), || BucketMsg::Wake).abort_handle();
                 self.wake.replace(wake).iter().for_each(AbortHandle::abort);
             }
-            Effect::AwaitEntry => self.args.beat.proposer().supply([self.supplier(BucketMsg::Entry)]),
-            Effect::AwaitBeat => self.args.beat.request(self.supplier(BucketMsg::Beat)),
+            Effect::AwaitBeat => {
+                let (myself, slot) = (self.myself.clone(), Weak::clone(&self.slot));
+                self.args.beat.request(Box::new(move || BucketMsg::Beat.deliver(&slot, &myself)));
+            }
             Effect::InvalidateDenials(bucket) => self.invalidate_denials(bucket),
             Effect::Report(milestone) => {
                 if matches!(milestone, Milestone::HandingOver) {
@@ -52,11 +54,6 @@ impl Leadership {
         }
 
         None
-    }
-
-    fn supplier(&self, message: BucketMsg) -> Supplier {
-        let (myself, slot) = (self.myself.clone(), Weak::clone(&self.slot));
-        Box::new(move || message.deliver(&slot, &myself))
     }
 
     fn propose(&mut self, command: Command) {

@@ -1,8 +1,7 @@
 //! Combines the proposals of a group's shards into entries.
 //!
 //! One entry is in flight at a time. An idle group sends an item immediately, and a busy one sends everything that has
-//! accumulated when the last entry commits. Entries therefore grow with the load, without a timer. A shard can also build
-//! its item only when the entry starts, so that it includes everything that has arrived until then.
+//! accumulated when the last entry commits. Entries therefore grow with the load, without a timer.
 //!
 //! # Invariants
 //!
@@ -87,11 +86,6 @@ impl<M: ShardMachine> Proposer<M> {
         let mut queue = self.queue.lock();
         queue.suppliers.extend(suppliers);
         self.start(queue);
-    }
-
-    /// Returns whether an item would have to wait for an earlier entry.
-    pub fn is_committing(&self) -> bool {
-        self.queue.lock().is_committing
     }
 
     fn start(self: &Arc<Self>, mut queue: MutexGuard<'_, Queue<M>>) {

@@ -29,11 +29,6 @@ impl<W: Waiter> Shard<W> {
         if self.proposed_at.is_some() || self.handover_until.is_some() && !self.is_draining_holds(stamp.at) {
             return None;
         }
-        if self.is_group_busy && step.leader.is_proposal_due() {
-            self.proposed_at = Some(stamp.at);
-            self.effects.push(Effect::AwaitEntry);
-            return None;
-        }
         let command = self.due_command(step, stamp);
         if command.is_some() || !self.waiting.is_any_changing() {
             return command;
@@ -42,13 +37,6 @@ impl<W: Waiter> Shard<W> {
         // No commit will wake the requests that wait for a change, which may have become unnecessary.
         self.serve_after_change(step);
         self.due_command(step, stamp)
-    }
-
-    /// Proposes the command that has waited for the group. Its timeouts count from the start of that wait.
-    pub(super) fn entry_starts(&mut self, context: &Context<'_>) {
-        let since = self.proposed_at.take();
-        self.with_leader(context, |_, _| {});
-        self.proposed_at = self.proposed_at.and(since);
     }
 
     /// The command that is due.
