@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::time::timeout;
-use tollgate_limiter::{Algorithm, CalendarUnit, Pace, Quota};
+use tollgate_limiter::{Algorithm, CalendarUnit, Limit, Pace, Quota};
 use tollgate_node::{NodeId, Request};
 
 use super::stage::{Stage, at_most, exactly, request};
@@ -29,8 +29,9 @@ pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violatio
     let day_ns = CalendarUnit::Day.longest_ns();
     let window = Algorithm::SlidingWindow(Quota::new(QUOTA, day_ns).expect("a valid quota"));
     let bucket = Algorithm::TokenBucket(Pace::new(1, day_ns, QUOTA).expect("a valid pace"));
-    stage.put_limit(&limit("window", &["both", "window"], window))?;
-    stage.put_limit(&apart(1, limit("bucket", &["both", "bucket"], bucket)))?;
+    let max_loss = *random.one_of(&[None, Some(QUOTA / 10)]);
+    stage.put_limit(&Limit { max_loss, ..limit("window", &["both", "window"], window) })?;
+    stage.put_limit(&apart(1, Limit { max_loss, ..limit("bucket", &["both", "bucket"], bucket) }))?;
     stage.until_balanced()?;
 
     let (admitted, commit) = (Admitted::default(), random.within(2..=20));
