@@ -145,7 +145,8 @@ fn check(
         // Each request gets its own frames.
         stage.pass(random.within(15..=20));
     }
-    stage.pass(2_500);
+    // A permit's release starts when its request has timed out, and must time out too.
+    stage.pass(if expected == Expected::Charged { 6_000 } else { 2_500 });
     stage.lift_rules()?;
     stage.pass(2_500);
 
