@@ -51,6 +51,7 @@ async fn check_new_addresses(config: &Config, stored: &StoredCluster, trust: &Pe
         let other = match probed {
             // A founder that waits has no cluster, and joins this one.
             Ok((_, Some(Standing::Founder))) => continue,
+            Ok((_, Some(standing))) if may_contend(stored.predecessor(), standing) => continue,
             Ok((there, _)) if there.cluster.0 != stored.cluster => Some(there.cluster.0),
             Err(ProbeError::Rejected { rejection: HelloRejection::OtherKey, .. }) => None,
             Ok(_) | Err(_) => continue,
@@ -61,6 +62,16 @@ async fn check_new_addresses(config: &Config, stored: &StoredCluster, trust: &Pe
         warn_of_other_cluster(&address);
     }
     Ok(())
+}
+
+/// Returns whether a node may be about to [contend](crate::successors) with this one for the succession of a `lost`
+/// cluster. That contest then decides which of them serves.
+fn may_contend(lost: Option<u128>, standing: Standing) -> bool {
+    match standing {
+        Standing::Contender { predecessor, .. } => lost == Some(predecessor.0),
+        Standing::Entering => lost.is_some(),
+        Standing::Founder | Standing::Member { .. } => false,
+    }
 }
 
 async fn check_members(stored: &StoredCluster, trust: &PeerTrust) -> Result<(), PeeringError> {
@@ -137,4 +148,21 @@ fn warn_of_other_cluster(address: &str) {
         %address,
         "a former or expected member runs in another cluster; stop one of the two, or clients can be admitted by both"
     );
+}
+
+#[cfg(test)]
+mod tests {
+    use tollgate_transport::ClusterId;
+
+    use super::*;
+
+    #[test]
+    fn only_a_successor_leaves_a_starting_node_to_the_contest() {
+        let contender = Standing::Contender { predecessor: ClusterId(7), has_served: false };
+        assert!(may_contend(Some(7), contender));
+        assert!(may_contend(Some(7), Standing::Entering));
+        assert!(!may_contend(Some(8), contender));
+        assert!(!may_contend(None, contender));
+        assert!(!may_contend(None, Standing::Entering));
+    }
 }
