@@ -22,6 +22,7 @@ mod job_driver;
 mod large_cluster;
 mod late_clocks;
 mod local_slices;
+mod lockouts;
 mod lost_cluster;
 mod lost_leaders;
 mod lost_messages;
@@ -31,6 +32,7 @@ mod moving_queues;
 mod node_slices;
 mod paused_disks;
 mod plain_counters;
+mod plans;
 mod provider_batches;
 mod queue_order;
 mod rebalancing;
@@ -104,6 +106,8 @@ pub(crate) enum Story {
     LostCluster,
     Replication,
     Corrections,
+    Plans,
+    Lockouts,
     MovingQueues,
     StrayRefunds,
     DistantReplicas,
@@ -157,6 +161,8 @@ impl Story {
             42 => Some(Self::InterruptedBatches),
             48 if seed / INTERVAL % 2 == 1 => Some(Self::BudgetFailover),
             48 => Some(Self::LostReleases),
+            45 if (seed / INTERVAL).is_multiple_of(4) => Some(Self::Plans),
+            45 if seed / INTERVAL % 4 == 2 => Some(Self::Lockouts),
             46 => Some(Self::LostCluster),
             47 if seed / INTERVAL % 2 == 1 => Some(Self::Corrections),
             47 => Some(Self::Replication),
@@ -215,6 +221,8 @@ impl Story {
             Self::LostCluster => (Layout::local(3), lost_cluster::run),
             Self::Replication => (Layout::local(5), replication::run),
             Self::Corrections => (Layout::local(3), corrections::run),
+            Self::Plans => (Layout::local(3), plans::run),
+            Self::Lockouts => (Layout::local(3), lockouts::run),
             Self::MovingQueues => (Layout { shards: Some(4), ..Layout::local(3) }, moving_queues::run),
             Self::StrayRefunds => (Layout { shards: Some(8), ..Layout::local(4) }, stray_refunds::run),
             Self::DistantReplicas => (Layout { shards: Some(16), ..Layout::local(5) }, distant_replicas::run),

@@ -42,6 +42,7 @@ mod overload;
 mod overview;
 mod partitions;
 mod pauses;
+mod plans;
 mod recording;
 mod recovery;
 mod recovery_scale;

@@ -60,6 +60,6 @@ fn the_encoding_of_counters_is_stable() {
 #[test]
 fn a_state_with_unknown_flags_is_rejected() {
     let mut bytes = encode(&read::<State>(STATE));
-    bytes[FLAGS] = 6;
+    bytes[FLAGS] = 10;
     assert!(decode::<State>(&bytes).is_err_and(|error| error.to_string().contains("unknown flags")));
 }

@@ -16,8 +16,15 @@ const LIMIT: &str = concat!(
 /// The end of that limit, with the fields of one that has been edited or has a default algorithm.
 const EDITED: &str = r#""ttl_ns":8},"is_default_window":true,"origin":{"name":"b","labels":["org"],"unit":null}"#;
 
+/// The fields of a limit that treats its keys differently, before the next field.
+const PER_KEY: &str = concat!(
+    r#""rate_by":{"label":"plan","values":{"pro":9},"fallback":0},"anchor":"day","#,
+    r#""lockout":[1000,2000,0,0,0,0,0,0],"adaptive""#,
+);
+
 /// Parts of that limit, each with the other values that it can have.
-const VARIANTS: [(&str, &[&str]); 4] = [
+const VARIANTS: [(&str, &[&str]); 5] = [
+    (r#""adaptive""#, &[PER_KEY]),
     (r#""ttl_ns":8}"#, &[EDITED]),
     (r#""Eventual""#, &[r#""Exact""#]),
     (r#""Deny""#, &[r#""Local""#, r#""Allow""#]),
@@ -31,6 +38,7 @@ const VARIANTS: [(&str, &[&str]); 4] = [
             r#"{"FixedWindow":[{"units":5,"window_ns":9},{"Day":null}]}"#,
             r#"{"FixedWindow":[{"units":5,"window_ns":9},{"Week":null}]}"#,
             r#"{"FixedWindow":[{"units":5,"window_ns":9},{"Month":"Europe/Prague"}]}"#,
+            r#"{"FixedWindow":[{"units":5,"window_ns":9},{"Anchored":["Europe/Prague",null]}]}"#,
         ],
     ),
 ];

@@ -246,6 +246,8 @@ fn validate_inline_limit(limit: &LimitDocument) -> Result<(), FieldError> {
         ("prefix", limit.prefix.is_none()),
         ("except", limit.exceptions().is_empty()),
         ("replaces", limit.replaced().is_empty()),
+        ("rate_by", limit.rate_by.is_none()),
+        ("anchor", limit.anchor.is_none()),
         ("shared_strict", limit.shared_strict != Some(true)),
         ("scope", limit.scope != Some(crate::LimitScope::Region)),
     ];

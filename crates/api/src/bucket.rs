@@ -15,10 +15,17 @@ pub struct BucketAnswer {
     pub name: String,
     /// Prefix that the bucket belongs to.
     pub prefix: String,
-    /// The limit's `by` labels, with this bucket's values. A regional limit's bucket also has its `region`.
+    /// The limit's `by` labels, with this bucket's values, and the given ones of `rate_by` and `anchor`. A regional
+    /// limit's bucket also has its `region`.
     pub labels: BTreeMap<String, String>,
-    /// Capacity of the bucket, in units.
+    /// Capacity of the bucket, in units, including `credits`.
     pub limit: u64,
+    /// Units that count against the capacity. In a window they can exceed it, as after a downgrade.
+    #[serde(default)]
+    pub used: u64,
+    /// Units that were granted on top of the rate for the current window.
+    #[serde(default)]
+    pub credits: u64,
     /// Units currently available.
     pub remaining: u64,
     /// Milliseconds until one unit is available, rounded up. It is 0 if one is available now, and omitted for a ban.

@@ -32,6 +32,31 @@ pub struct CorrectionAnswer {
     pub bucket: Option<BucketAnswer>,
 }
 
+/// The body of `POST /v1/buckets/{limit}/credits`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields, expecting = "an object with `units` and `id`")]
+pub struct CreditsRequest {
+    /// Units to add to the capacity of the current window; at least 1.
+    pub units: u64,
+    /// Identifies the purchase, such as the number of an invoice: 1 to 256 bytes. An ID adds units to a bucket only
+    /// once, and is remembered for 400 days.
+    pub id: String,
+}
+
+/// The effect of granting credits.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(expecting = "the effect of granting credits")]
+pub struct CreditsAnswer {
+    /// Units that this request has added. It is 0 if the ID has added them before.
+    pub granted: u64,
+    /// The bucket afterwards. Omitted if it could not be read.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
+    pub bucket: Option<BucketAnswer>,
+}
+
 /// The body of `POST /v1/buckets/{limit}/reconcile`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]

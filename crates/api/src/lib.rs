@@ -105,7 +105,9 @@ pub use backup::{BACKUP_FORMAT, Backup, BackupProvider, FullBackupAnswer, FullBa
 pub use body::{BodyError, parse_json, parse_value};
 pub use bucket::{BucketAnswer, BucketList, ListedBucket, ResetAnswer};
 pub use cluster::{ClusterAnswer, NodeAnswer, NodeDuty, ShardAnswer, SurvivalAnswer};
-pub use correction::{CorrectionAnswer, CorrectionRequest, ReconcileAnswer, ReconcileRequest};
+pub use correction::{
+    CorrectionAnswer, CorrectionRequest, CreditsAnswer, CreditsRequest, ReconcileAnswer, ReconcileRequest,
+};
 pub use counters::{
     CounterAction, CounterOperation, CounterResult, CountersAnswer, CountersRequest, MAX_COUNTER_OPERATIONS,
 };
@@ -129,7 +131,7 @@ pub use labels::{Label, Labels};
 pub use lanes::{LaneAnswer, LaneList};
 pub use limit_document::{
     Algorithm, Calendar, Consistency, KEEP_USAGE_HEADER, LimitDocument, LimitList, LimitScope, LimitSource,
-    OnUnavailable,
+    OnUnavailable, RateBy,
 };
 pub use limit_page::LimitPage;
 pub use llm_call::{LlmCacheWishes, LlmCallKind, LlmCallRequest};

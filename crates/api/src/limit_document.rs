@@ -1,12 +1,14 @@
 //! Limit definitions, as written in the configuration file and the API.
 
 mod rate;
+mod rate_by;
 mod written;
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::rate_by::RateBy;
 use crate::{FieldError, LabelPatterns, Period, SlicesDocument, sizes, validate_prefix};
 
 /// Maximum number of `*` wildcards per limit. Each adds a search to every request, whereas literals need only a lookup.
@@ -70,8 +72,8 @@ pub struct LimitDocument {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub scope: Option<LimitScope>,
-    /// The rate limiting algorithm. If omitted, a limit with a period of a minute or more and no `burst_limit` is a
-    /// `sliding_window`, and any other is a `token_bucket`.
+    /// The rate limiting algorithm. If omitted, a limit without `burst_limit` that has `rate_by` or a period of a minute
+    /// or more is a `sliding_window`, and any other is a `token_bucket`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub algorithm: Option<Algorithm>,
@@ -101,6 +103,21 @@ pub struct LimitDocument {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub calendar: Option<Calendar>,
+    /// Selects the rate of a window by a label, such as a customer's plan. A bucket keeps its usage when the label
+    /// changes. Other requests get `rate`, and a `rate` of 0 denies only those. If omitted, all requests get `rate`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
+    pub rate_by: Option<RateBy>,
+    /// The label with the day of the month, from 1 to 31, on which a bucket's window starts. Requires a `calendar` and
+    /// a period of `1mo`. If omitted, months start on the first.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false, example = "billing_day"))]
+    pub anchor: Option<String>,
+    /// Up to 8 durations from `1s` to `30d`. A denial blocks its key for the first, and each repeat within a day of a
+    /// block's end takes the next. A single duration needs no list. If omitted or empty, a denial blocks nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false, max_items = 8))]
+    pub lockout: Option<Vec<Period>>,
     /// Lifetime of a reservation (`1s` to `7d`) or, for `concurrency`, of a permit (`1ms` to `7d`). If omitted,
     /// reservations last ten minutes and permits one minute.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -247,12 +264,18 @@ impl LimitDocument {
         // A period without a fixed length is a month, and `requests_per_minute` has no `per`.
         let is_short = self.per.and_then(Period::nanos).is_some_and(|per_ns| per_ns < SHORTEST_DEFAULT_WINDOW_NS);
         let has_burst = self.burst_limit.is_some();
+        let is_short = is_short && self.rate_by.is_none();
         self.algorithm.unwrap_or(if is_short || has_burst { Algorithm::TokenBucket } else { Algorithm::SlidingWindow })
     }
 
-    /// Returns whether the rate is 0.
+    /// Returns whether the rate is 0 for every request.
     pub fn is_ban(&self) -> bool {
-        self.requests_per_minute == Some(0) || self.rate == Some(0)
+        (self.requests_per_minute == Some(0) || self.rate == Some(0)) && self.rate_by.is_none()
+    }
+
+    /// Returns the durations in `lockout`.
+    pub fn lockouts(&self) -> &[Period] {
+        self.lockout.as_deref().unwrap_or_default()
     }
 
     /// Returns the entries of `except`.
@@ -265,7 +288,7 @@ impl LimitDocument {
         self.replaces.as_deref().unwrap_or_default()
     }
 
-    /// Validates the sizes and characters of the prefix, and of `match`, `except`, `replaces` and `by`.
+    /// Validates the sizes and characters of the prefix, and of `match`, `except`, `replaces`, `by`, `rate_by` and `anchor`.
     ///
     /// # Errors
     /// Returns the first invalid field.
@@ -279,6 +302,8 @@ impl LimitDocument {
         self.validate_exceptions()?;
         at_most("replaces", self.replaced().len(), MAX_LISTED, "names")?;
         self.replaced().iter().try_for_each(|name| validate_single("replaces", name))?;
+        self.rate_by.iter().try_for_each(RateBy::validate)?;
+        self.anchor.iter().try_for_each(|label| sizes::validate_label_name("anchor", label))?;
         at_most("by", self.by.len(), MAX_NAMED_LABELS, "labels")?;
         self.by.iter().enumerate().try_for_each(|(index, name)| self.validate_by(index, name))
     }

@@ -11,12 +11,12 @@ use tollgate_api::headers::{RATE_LIMIT, RATE_LIMIT_POLICY};
 use tollgate_api::{
     AcquireAnswer, AcquireBatchAnswer, AcquireBatchRequest, AcquireManyAnswer, AcquireManyRequest, AcquireRequest,
     AddNodeRequest, AlertsAnswer, BucketAnswer, BudgetAnswer, ClusterAnswer, CorrectionAnswer, CorrectionRequest,
-    ExplainAnswer, Explanation, JoinTokenAnswer, KeyAnswer, KeyChange, KeyList, KeyRequest, KeyRevocation, KeyRotation,
-    LimitDocument, LimitList, ModeAnswer, ModeRequest, OutcomesAnswer, OutcomesRequest, PriceList, ProviderAnswer,
-    ProviderDocument, ProviderList, ReconcileAnswer, ReconcileRequest, RenewAnswer, RenewRequest, ReplicationAnswer,
-    ReplicationRequest, ReportAnswer, ReportRequest, ResetAnswer, RouteDocument, RouteList, SettleAnswer,
-    SettleRequest, SilenceAnswer, SilenceList, SilenceRequest, SizingRequest, SpendAnswer, SpendRequest,
-    TestAlertAnswer, TestAlertRequest, TokenAnswer, TokenList, TokenRequest,
+    CreditsAnswer, CreditsRequest, ExplainAnswer, Explanation, JoinTokenAnswer, KeyAnswer, KeyChange, KeyList,
+    KeyRequest, KeyRevocation, KeyRotation, LimitDocument, LimitList, ModeAnswer, ModeRequest, OutcomesAnswer,
+    OutcomesRequest, PriceList, ProviderAnswer, ProviderDocument, ProviderList, ReconcileAnswer, ReconcileRequest,
+    RenewAnswer, RenewRequest, ReplicationAnswer, ReplicationRequest, ReportAnswer, ReportRequest, ResetAnswer,
+    RouteDocument, RouteList, SettleAnswer, SettleRequest, SilenceAnswer, SilenceList, SilenceRequest, SizingRequest,
+    SpendAnswer, SpendRequest, TestAlertAnswer, TestAlertRequest, TokenAnswer, TokenList, TokenRequest,
 };
 
 use crate::call::Call;
@@ -278,6 +278,14 @@ impl<T: Target> Api<T> {
         request: &CorrectionRequest,
     ) -> Result<CorrectionAnswer, Error> {
         self.send(&Call::correct_bucket(bucket, request)).await?.answer()
+    }
+
+    /// Raises the capacity of a bucket's current window, once for each ID.
+    ///
+    /// # Errors
+    /// See [`Api`].
+    pub async fn grant_credits(&self, bucket: &BucketQuery, request: &CreditsRequest) -> Result<CreditsAnswer, Error> {
+        self.send(&Call::grant_credits(bucket, request)).await?.answer()
     }
 
     /// Reconciles a budget's bucket with the spend ledger.

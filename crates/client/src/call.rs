@@ -10,10 +10,10 @@ use bytes::Bytes;
 use reqwest::Method;
 use serde::Serialize;
 use tollgate_api::{
-    AcquireBatchRequest, AcquireRequest, AddNodeRequest, CorrectionRequest, KeyChange, KeyRequest, KeyRotation,
-    LimitDocument, ModeRequest, OutcomesRequest, ProviderDocument, ReconcileRequest, RenewRequest, ReplicationRequest,
-    ReportRequest, ResumeRequest, RouteDocument, SettleRequest, SilenceRequest, SizingRequest, SpendRequest,
-    TestAlertRequest, TokenRequest, frames,
+    AcquireBatchRequest, AcquireRequest, AddNodeRequest, CorrectionRequest, CreditsRequest, KeyChange, KeyRequest,
+    KeyRotation, LimitDocument, ModeRequest, OutcomesRequest, ProviderDocument, ReconcileRequest, RenewRequest,
+    ReplicationRequest, ReportRequest, ResumeRequest, RouteDocument, SettleRequest, SilenceRequest, SizingRequest,
+    SpendRequest, TestAlertRequest, TokenRequest, frames,
 };
 
 use crate::BucketQuery;
@@ -176,6 +176,12 @@ impl Call {
     /// Not idempotent: a retry would adjust the usage again, or erase the usage since the first attempt.
     pub(crate) fn correct_bucket(bucket: &BucketQuery, request: &CorrectionRequest) -> Self {
         Self { method: Method::PATCH, body: Some(json(request)), wait_ms: CORRECTION_MS, ..Self::reset_bucket(bucket) }
+    }
+
+    /// Idempotent by the request's ID.
+    pub(crate) fn grant_credits(bucket: &BucketQuery, request: &CreditsRequest) -> Self {
+        let call = Self::new(Method::POST, ["v1", "buckets", &bucket.limit, "credits"]);
+        Self { query: query(bucket), body: Some(json(request)), wait_ms: CORRECTION_MS, is_idempotent: true, ..call }
     }
 
     pub(crate) fn reconcile_bucket(bucket: &BucketQuery, request: &ReconcileRequest) -> Self {

@@ -1,5 +1,7 @@
 //! Calendar windows: days, ISO weeks and months of the proleptic Gregorian calendar, in UTC or in a time zone.
 
+mod own_month;
+
 use jiff::civil::{Date, Weekday};
 use jiff::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -26,6 +28,8 @@ pub struct Calendar {
     correction: ClockCorrection,
     /// Set only by [`Calendar::of_counter`].
     pub(crate) expiry: Option<Expiry>,
+    /// Set only by [`Calendar::anchored`].
+    is_anchored: bool,
 }
 
 /// Offset between the wall clock and a shard's clock, which is never adjusted.
@@ -49,14 +53,16 @@ enum Encoded {
     Month(Option<Zone>),
     Corrected(CalendarUnit, Option<Zone>, ClockCorrection),
     Counter(Expiry),
+    Anchored(Option<Zone>, Option<ClockCorrection>),
 }
 
 impl From<Calendar> for Encoded {
-    fn from(Calendar { unit, zone, correction, expiry }: Calendar) -> Self {
+    fn from(Calendar { unit, zone, correction, expiry, is_anchored }: Calendar) -> Self {
         if let Some(expiry) = expiry {
             return Self::Counter(expiry);
         }
         match unit {
+            _ if is_anchored => Self::Anchored(zone, Some(correction).filter(|it| *it != ClockCorrection::NONE)),
             _ if correction != ClockCorrection::NONE => Self::Corrected(unit, zone, correction),
             CalendarUnit::Day => Self::Day(zone),
             CalendarUnit::Week => Self::Week(zone),
@@ -71,8 +77,11 @@ impl From<Encoded> for Calendar {
             Encoded::Day(zone) => Self::new(CalendarUnit::Day, zone),
             Encoded::Week(zone) => Self::new(CalendarUnit::Week, zone),
             Encoded::Month(zone) => Self::new(CalendarUnit::Month, zone),
-            Encoded::Corrected(unit, zone, correction) => Self { unit, zone, correction, expiry: None },
+            Encoded::Corrected(unit, zone, correction) => Self { correction, ..Self::new(unit, zone) },
             Encoded::Counter(expiry) => Self::of_counter(expiry),
+            Encoded::Anchored(zone, correction) => {
+                Self { correction: correction.unwrap_or(ClockCorrection::NONE), ..Self::anchored(zone) }
+            }
         }
     }
 }
@@ -96,7 +105,20 @@ impl Calendar {
 
     /// Creates a calendar in `zone`, or in UTC if it is `None`.
     pub const fn new(unit: CalendarUnit, zone: Option<Zone>) -> Self {
-        Self { unit, zone, correction: ClockCorrection::NONE, expiry: None }
+        Self { unit, zone, correction: ClockCorrection::NONE, expiry: None, is_anchored: false }
+    }
+
+    /// Creates a calendar of months in which each bucket starts on its own day.
+    pub const fn anchored(zone: Option<Zone>) -> Self {
+        Self { is_anchored: true, ..Self::new(CalendarUnit::Month, zone) }
+    }
+
+    pub(crate) const fn is_anchored(self) -> bool {
+        self.is_anchored
+    }
+
+    pub(crate) const fn uncorrected(self) -> Self {
+        Self { correction: ClockCorrection::NONE, ..self }
     }
 
     /// Aligns windows to each bucket's hits instead of to dates. `Algorithm` is public and exhaustive, so it cannot gain

@@ -5,6 +5,7 @@
 //! | Job | Modules |
 //! | --- | --- |
 //! | Decide a request | `deciding` and `fast_path`, then `token_buckets`, `windows`, `counters` or `permits` |
+//! | Treat one bucket differently | `own_windows`, `top_ups` and `blocks`, through `mark_overlay` |
 //! | Read and write plain counters | `plain_counters`, through `counter_overlay` |
 //! | Refund or adjust usage | `settling`, `credits`, `corrections`, `resetting` |
 //! | Build a log entry | `proposing`, from the requests in `pending_grants` |
@@ -30,6 +31,7 @@
 mod advances;
 mod allowances;
 mod arrivals;
+mod blocks;
 mod corrections;
 mod counter_overlay;
 mod counters;
@@ -46,9 +48,11 @@ mod limit_change;
 mod limit_usage;
 mod limit_usages;
 mod lost_allowances;
+mod mark_overlay;
 mod max_losses;
 mod memory_cap;
 mod options;
+mod own_windows;
 mod pending_grants;
 mod permits;
 mod plain_counters;
@@ -65,6 +69,7 @@ mod tenant_shares;
 #[cfg(test)]
 mod tests;
 mod token_buckets;
+mod top_ups;
 mod window_ends;
 mod window_usages;
 mod windows;
@@ -80,6 +85,7 @@ pub use max_losses::CrashTerms;
 pub use memory_cap::Budget;
 pub use options::LeaderOptions;
 pub use plain_counters::CounterRefusal;
+pub use top_ups::ToppedUp;
 
 use self::advances::Advances;
 use self::allowances::Allowances;
@@ -88,6 +94,7 @@ use self::inline_limits::InlineLimits;
 use self::limit_change::LimitChange;
 use self::limit_usages::LimitUsages;
 use self::lost_allowances::LostAllowances;
+use self::mark_overlay::MarkOverlay;
 use self::max_losses::ConfiguredTerms;
 use self::memory_cap::MemoryUsage;
 use self::pending_grants::PendingGrants;
@@ -145,6 +152,7 @@ pub struct Leader {
     followed_version: u64,
     terms: ConfiguredTerms,
     counters: CounterOverlay,
+    marks: MarkOverlay,
 }
 
 impl Leader {
@@ -154,6 +162,7 @@ impl Leader {
             leadership,
             owners: Owners::new(options.budget.clone()),
             counters: CounterOverlay::new(options.budget.clone()),
+            marks: MarkOverlay::default(),
             options,
             has_synced: false,
             limits: LimitUsages::default(),

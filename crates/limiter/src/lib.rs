@@ -46,6 +46,8 @@
 //! - Changes that no response waits for commit at the next **beat**, which the caller gives.
 //! - A **receipt** records what an admission took, so that its units can be refunded.
 //! - A plain [`Counter`] has no grants. Its value is replicated, and every response waits for a commit.
+//! - An [`Entitlement`] is the quota and the first day of the month that a request's labels select for its bucket.
+//! - A **mark** is a replicated fact about a bucket beside its usage: its month, its **top-ups** or its **block**.
 //! - A **peek** is a request of cost 0.
 //! - A **budget** is a [limit on money or tokens](Limit::is_budget). The type [`Budget`] is unrelated: it is a node's
 //!   **memory cap**.
@@ -58,6 +60,7 @@ mod clock;
 mod costs;
 mod counter;
 mod decision;
+mod entitlement;
 mod gcra;
 mod inline_key;
 mod key;
@@ -66,6 +69,7 @@ mod leader;
 mod limit;
 mod limit_error;
 mod limits;
+mod lockout;
 mod number;
 mod permits;
 mod planted;
@@ -86,22 +90,24 @@ pub use clock::{ArrivalWitness, ClockReading, ShardClock, Stamp};
 pub use costs::{Costs, Unit, UnitCost};
 pub use counter::Expiry;
 pub use decision::{AcquireInput, Charge, Decision, Refusal};
+pub use entitlement::{Entitlement, RateBy};
 pub use gcra::Pace;
 pub use key::{BucketId, Key, LimitId, MAX_SHARDS, ShardId};
 pub use labels::{Grouping, Network, Pattern, Patterns, Selector, endpoint_of_route, flatten_parameters};
 pub use leader::{
     AcquireOrigin, Budget, Correction, CounterRefusal, CrashTerms, Credit, DecisionMode, GroupLoad, Leader,
-    LeaderOptions,
+    LeaderOptions, ToppedUp,
 };
 pub use limit::{Algorithm, BUDGET_UNITS, COST_UNIT, Consistency, Limit, LimitName, OnUnavailable, Origin, Scope};
 pub use limit_error::LimitError;
 pub use limits::{Limits, MAX_LIMITS, Matched, Selected};
+pub use lockout::Lockout;
 pub use number::{Counter, Decimal, MAX_DECIMAL_BYTES, Number};
 pub use permits::PermitId;
 pub use planted::Planted;
 pub use region::Region;
 pub use reservation::{Receipt, SettleError, Settled, Settlement, SettlementId, SettlementRecord, SpentAt};
-pub use state::{Applied, Command, CounterWrites, DEPOSED_SPENDS_NS, Grants, LimitSpec, State};
+pub use state::{Applied, Command, CounterWrites, DEPOSED_SPENDS_NS, Grants, LimitSpec, MarkWrites, State};
 pub use table::Table;
 pub use tenant::TenantId;
 pub use time::ShardTime;

@@ -10,7 +10,9 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 pub use self::origin::Origin;
-use crate::{BucketStatus, Calendar, ClientSlices, Expiry, LimitError, Pace, Quota, Selector, Unit, Zone};
+use crate::{
+    BucketStatus, Calendar, ClientSlices, Expiry, LimitError, Lockout, Pace, Quota, RateBy, Selector, Unit, Zone,
+};
 
 /// The name of a limit: 1–64 characters from `[A-Za-z0-9_.-]`, which are safe in a URL path, a header and a metric.
 #[derive(Clone, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
@@ -130,6 +132,15 @@ pub struct Limit {
     /// The algorithm in effect. During a ban, buckets keep refilling by it. A ban inherits it from the limit that it
     /// replaces, if both are of the same kind.
     pub algorithm: Algorithm,
+    /// Selects the quota of a window by a label; `None` if the algorithm's quota applies to all requests.
+    #[serde(default, skip_serializing_if = "stored::is_unset")]
+    pub rate_by: Option<Box<RateBy>>,
+    /// The label with the day on which a bucket's month starts. The algorithm's calendar is [anchored](Calendar::anchored).
+    #[serde(default, skip_serializing_if = "stored::is_unset")]
+    pub anchor: Option<String>,
+    /// The durations for which denials block a key; `None` if they block none.
+    #[serde(default, skip_serializing_if = "stored::is_unset")]
+    pub lockout: Option<Lockout>,
     /// The full-rate algorithm of an adaptive limit, whose rate is reduced under load; `None` for other limits.
     #[serde(default, skip_serializing_if = "stored::is_unset")]
     pub adaptive: Option<Box<Algorithm>>,
@@ -199,6 +210,9 @@ impl Limit {
             spans_prefixes: false,
             scope: Scope::Global,
             algorithm,
+            rate_by: None,
+            anchor: None,
+            lockout: None,
             adaptive: None,
             is_shared: false,
             is_ban: false,
@@ -215,9 +229,10 @@ impl Limit {
     }
 
     /// Returns the maximum unspent units that a crash may cost a bucket: the limit's own value, or else 0 for a quota.
-    /// `None` stands for a throttle's tenth.
+    /// `None` stands for a throttle's tenth. With `rate_by`, all buckets lose alike, so it is a tenth of the smallest quota.
     pub fn max_loss(&self) -> Option<u64> {
-        self.max_loss.or_else(|| self.is_quota().then_some(0))
+        let of_smallest = || self.rate_by.as_ref().map(|by| (by.smallest_quota() - 1) / 10);
+        self.max_loss.or_else(|| self.is_quota().then_some(0)).or_else(of_smallest)
     }
 
     /// Returns whether the limit is a quota: its period exceeds an hour, or it is a budget.
@@ -252,7 +267,8 @@ impl Limit {
     /// Returns the maximum units that a settlement may charge beyond its reservation, or `None` for a concurrency
     /// limit.
     pub fn max_debt(&self) -> Option<u64> {
-        let max_debt = self.max_debt.unwrap_or_else(|| self.algorithm.capacity().saturating_mul(MAX_DEBT_IN_BURSTS));
+        let capacity = self.rate_by.as_deref().map_or(self.algorithm.capacity(), RateBy::largest_quota);
+        let max_debt = self.max_debt.unwrap_or_else(|| capacity.saturating_mul(MAX_DEBT_IN_BURSTS));
         (!self.algorithm.is_of_permits()).then_some(max_debt)
     }
 }
@@ -366,8 +382,8 @@ impl Algorithm {
     /// Returns the algorithm as configured, without the shard's calendar correction.
     #[must_use]
     pub fn uncorrected(self) -> Self {
-        let Self::FixedWindow(quota, Some(Calendar { unit, zone, expiry: None, .. })) = self else { return self };
-        Self::FixedWindow(quota, Some(Calendar::new(unit, zone)))
+        let Self::FixedWindow(quota, Some(calendar)) = self else { return self };
+        Self::FixedWindow(quota, Some(calendar.uncorrected()))
     }
 
     /// Returns the pace of a token bucket or leaky bucket.

@@ -11,7 +11,9 @@ use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
 use self::index::Index;
-use crate::{Algorithm, BucketId, Costs, Grouping, Key, Limit, LimitId, LimitName, Planted, Region, Selector};
+use crate::{
+    Algorithm, BucketId, Costs, Entitlement, Grouping, Key, Limit, LimitId, LimitName, Planted, Region, Selector,
+};
 
 /// Maximum number of limits in a cluster.
 pub const MAX_LIMITS: usize = 10_000;
@@ -108,9 +110,21 @@ pub struct Matched {
     pub limit: Arc<Limit>,
     /// Cost of the request in the limit's unit.
     pub cost: u64,
+    /// What the request's labels select for the bucket.
+    pub entitlement: Entitlement,
 }
 
 impl Matched {
+    /// Creates the match of a request with these labels.
+    pub fn new<'a>(bucket: BucketId, limit: Arc<Limit>, cost: u64, label: impl Fn(&str) -> Option<&'a str>) -> Self {
+        Self { bucket, entitlement: limit.entitlement(label), limit, cost }
+    }
+
+    /// The capacity of the bucket, without top-ups.
+    pub fn capacity(&self) -> u64 {
+        self.entitlement.quota.unwrap_or(self.limit.algorithm.capacity())
+    }
+
     /// The base key of the bucket, if the limit is inline: see [`Limit::toggle_variant`].
     pub fn base_key(&self) -> Option<Key> {
         self.bucket.limit.is_inline().then(|| self.limit.toggle_variant(self.bucket.key))
@@ -164,13 +178,13 @@ impl Limits {
         self.by_name.values().map(|(id, limit)| (*id, limit))
     }
 
-    /// Returns the limits that have `label` in `match`, `except` or `by`, in the order of their names.
+    /// Returns the limits that have `label` in `match`, `except`, `by`, `rate_by` or `anchor`, in the order of their names.
     pub fn mentioning(&self, label: &str) -> &[Arc<Limit>] {
         let by_label = self.compiled.by_label.get_or_init(|| {
             let mut by_label = BTreeMap::<_, Vec<_>>::new();
             for (_, limit) in self.iter() {
                 let labels = limit.conditions().map(|it| it.label.as_str()).chain(limit.groupings().map(|by| by.label));
-                for label in BTreeSet::from_iter(labels) {
+                for label in BTreeSet::from_iter(labels.chain(limit.entitling_labels())) {
                     by_label.entry(label.to_owned()).or_default().push(Arc::clone(limit));
                 }
             }
@@ -277,7 +291,7 @@ impl Limits {
         let mut matched = SmallVec::<_, MAX_UNINDEXED>::new();
         self.select(prefix, costs, label, |selected| {
             let bucket = self.bucket(selected, prefix, label);
-            matched.push(Matched { bucket, limit: Arc::clone(selected.limit()), cost: selected.cost });
+            matched.push(Matched::new(bucket, Arc::clone(selected.limit()), selected.cost, label));
         });
         matched.into_iter()
     }

@@ -273,4 +273,18 @@ tollgate_planted_bugs::planted! {
     CommitDropsNewerWrites = "commit-drops-newer-writes",
     /// A step that may still commit is reported as not run.
     UnknownCountRetried = "unknown-count-retried",
+    /// A bucket's month starts on a changed day, although the previous one has ended less than a month before.
+    MonthsOverlap = "months-overlap",
+    /// A cached denial applies to a request of another plan.
+    DenialsOutliveUpgrade = "denials-outlive-upgrade",
+    /// A forwarded request is decided by the limit's rate instead of its plan's.
+    PlanNotForwarded = "plan-not-forwarded",
+    /// A top-up adds its units each time that its ID is sent.
+    TopUpRepeated = "top-up-repeated",
+    /// A top-up raises the quota of the next window too.
+    TopUpOutlivesWindow = "top-up-outlives-window",
+    /// A denial reports a block that has not committed.
+    BlockReportedBeforeCommit = "block-reported-before-commit",
+    /// Every block has the first duration.
+    BlockNeverGrows = "block-never-grows",
 }

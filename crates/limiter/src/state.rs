@@ -13,6 +13,7 @@ mod counter_table;
 mod expired;
 mod limit_state;
 mod limit_states;
+mod marks;
 mod stored;
 
 use std::collections::BTreeSet;
@@ -27,6 +28,8 @@ pub(crate) use limit_state::{
     Allowance, CEILING_RETENTION_NS, Change, Conversion, GrantKind, LimitState, longest_count_ns,
 };
 use limit_states::LimitStates;
+pub use marks::MarkWrites;
+pub(crate) use marks::{Mark, MarkKind, MarkRecord, MarkTable, Month};
 
 use crate::{
     Algorithm, BucketId, Counter, Key, LimitId, Planted, SettlementId, SettlementRecord, ShardTime, Stamp, Table,
@@ -71,6 +74,7 @@ pub struct State {
     /// The limit whose table is swept next.
     sweep_next: LimitId,
     counters: CounterTable,
+    marks: MarkTable,
 }
 
 impl State {
@@ -204,6 +208,11 @@ impl State {
         &self.counters
     }
 
+    #[inline]
+    pub(crate) fn marks(&self) -> &MarkTable {
+        &self.marks
+    }
+
     /// Samples every table, and returns the highest share of expired entries. Each `turn` reads other entries.
     pub(crate) fn expired(&self, now: ShardTime, turn: usize) -> Expired {
         let all = self.granted_buckets();
@@ -212,7 +221,8 @@ impl State {
             used.map(|limit| limit.expired(now, turn, share_of(SAMPLED_KEYS, limit.buckets(), all).max(MANY_ONE_IN)));
         let settled = Expired::among(self.settled.sample(turn, SAMPLED_KEYS).map(|record| record.until <= now));
         let counters = Expired::among(self.counters.sample(now, turn, SAMPLED_KEYS));
-        shares.fold(settled.max(counters), Expired::max)
+        let marks = Expired::among(self.marks.sample(now, turn, SAMPLED_KEYS));
+        shares.fold(settled.max(counters).max(marks), Expired::max)
     }
 
     /// Number of buckets that hold a grant, and of plain counters.
@@ -253,7 +263,10 @@ impl State {
     /// Like [`State::apply`], for a log whose entries carry small commands of many shards. The sweep is in proportion to
     /// the command and to the elapsed time, so its cost does not depend on how often the shard commits.
     pub fn apply_shared(&mut self, command: &Command) -> Applied {
-        let (Command::Grant { stamp, grants, .. } | Command::Count { stamp, grants, .. }) = command else {
+        let (Command::Grant { stamp, grants, .. }
+        | Command::Count { stamp, grants, .. }
+        | Command::Mark { stamp, grants, .. }) = command
+        else {
             return self.apply(command);
         };
         let added = grants.ceilings.len() + grants.slices.len() + grants.permits.len() + grants.settled.len();
@@ -274,6 +287,14 @@ impl State {
                 state.grant(grants);
                 Applied::Granted
             }),
+            Command::Mark { leadership, stamp, grants, writes, marks } => {
+                self.guarded(*leadership, *stamp, keys, |state| {
+                    state.counters.write(writes, state.stamp.at);
+                    state.marks.write(marks, state.stamp.at);
+                    state.grant(grants);
+                    Applied::Granted
+                })
+            }
             Command::Reshape { leadership, stamp, version, shapes, ceilings } => {
                 self.guarded(*leadership, *stamp, keys, |state| {
                     state.amend(*version, shapes, &state.missing_from(shapes), ceilings)
@@ -459,12 +480,13 @@ impl State {
         Applied::Reshaped(self.limits_version)
     }
 
-    /// Drops some expired records, counters and grants. Sweeps the largest limit, which dominates memory use, and one more in
+    /// Drops some expired records, counters, marks and grants. Sweeps the largest limit, which dominates memory use, and one more in
     /// rotation.
     fn sweep(&mut self, keys: usize) {
         let now = self.stamp.at;
         self.settled.sweep(keys, |_, record| record.until <= now);
         self.counters.sweep(now, keys);
+        self.marks.sweep(now, keys);
         if let Some(largest) = self.limits.largest() {
             self.limits.update(largest, |limit| limit.sweep(now, keys));
         }

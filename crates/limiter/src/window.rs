@@ -57,6 +57,8 @@ pub(crate) enum WindowRule {
     Sliding(Quota),
     Fixed(Quota, Option<Calendar>),
     Counter(Quota, Expiry),
+    /// The one window of a bucket whose calendar is [anchored](Calendar::anchored).
+    Own(Quota, Slice),
 }
 
 /// A stretch of time whose units are counted together, `[start, end)`.
@@ -81,8 +83,27 @@ impl WindowRule {
 
     pub(crate) fn quota(self) -> Quota {
         match self {
-            Self::Sliding(quota) | Self::Fixed(quota, _) | Self::Counter(quota, _) => quota,
+            Self::Sliding(quota) | Self::Fixed(quota, _) | Self::Counter(quota, _) | Self::Own(quota, _) => quota,
         }
+    }
+
+    /// Returns the rule for a bucket with its own number of units, which can be 0.
+    pub(crate) fn with_units(mut self, units: u64) -> Self {
+        let (Self::Sliding(quota) | Self::Fixed(quota, _) | Self::Counter(quota, _) | Self::Own(quota, _)) = &mut self;
+        quota.units = units;
+        self
+    }
+
+    /// Returns the calendar if each bucket has its own months in it.
+    pub(crate) fn anchored_calendar(self) -> Option<Calendar> {
+        if let Self::Fixed(_, calendar) = self { calendar.filter(|calendar| calendar.is_anchored()) } else { None }
+    }
+
+    /// Returns the nanoseconds by which the ends of the buckets' own months move on the shard's clock under `new`, so
+    /// that they keep their dates.
+    pub(crate) fn shift_ns(self, new: Self) -> i64 {
+        let (Some(old), Some(new)) = (self.anchored_calendar(), new.anchored_calendar()) else { return 0 };
+        new.shard_time(old.wall_time(ShardTime::from_nanos(0))).nanos()
     }
 
     /// Returns the slice that contains `at`. For a counter, it is that of a window that starts at `at`.
@@ -91,6 +112,7 @@ impl WindowRule {
             Self::Sliding(quota) => aligned(at, (quota.window_ns / SLICES).max(1)),
             Self::Fixed(quota, None) => aligned(at, quota.window_ns),
             Self::Counter(quota, _) => Slice { start: COUNTER_START, end: at.plus(quota.window_ns) },
+            Self::Own(_, slice) => return slice,
             Self::Fixed(_, Some(calendar)) => {
                 let (start, end) = calendar.window(at);
                 Slice { start, end }
@@ -112,7 +134,7 @@ impl WindowRule {
     pub(crate) fn counts_until(self, last: ShardTime, end: ShardTime) -> ShardTime {
         match self {
             Self::Sliding(quota) => last.plus(quota.window_ns),
-            Self::Fixed(..) | Self::Counter(..) => end,
+            Self::Fixed(..) | Self::Counter(..) | Self::Own(..) => end,
         }
     }
 
@@ -124,12 +146,13 @@ impl WindowRule {
     /// Returns whether both rules have the same slice boundaries, so that usage carries over unchanged.
     pub(crate) fn has_same_slices(self, other: Self) -> bool {
         match (self, other) {
+            _ if self.anchored_calendar().and(other.anchored_calendar()).is_some() => true,
             (Self::Sliding(left), Self::Sliding(right)) => left.window_ns == right.window_ns,
             (Self::Fixed(left, left_calendar), Self::Fixed(right, right_calendar)) => {
                 left.window_ns == right.window_ns && left_calendar == right_calendar
             }
             (Self::Counter(..), Self::Counter(..)) => true,
-            (Self::Sliding(_) | Self::Fixed(..) | Self::Counter(..), _) => false,
+            (Self::Sliding(_) | Self::Fixed(..) | Self::Counter(..) | Self::Own(..), _) => false,
         }
     }
 }
@@ -224,6 +247,16 @@ impl WindowUsage {
     /// Caps the expiry of all units at `end`.
     pub(crate) fn end_by(&mut self, end: ShardTime) {
         self.slices.iter_mut().for_each(|slice| slice.until = slice.until.min(end));
+    }
+
+    /// Moves the expiry of all units by `shift_ns`.
+    pub(crate) fn shift(&mut self, shift_ns: i64) {
+        self.slices.iter_mut().for_each(|slice| slice.until = slice.until.plus(shift_ns));
+    }
+
+    /// Returns the window that holds a fixed window's units.
+    pub(crate) fn open_slice(&self, now: ShardTime) -> Option<Slice> {
+        self.slices.iter().find(|slice| slice.until > now).map(|slice| Slice { start: slice.start, end: slice.until })
     }
 
     /// Drops expired slices.
@@ -332,7 +365,9 @@ impl WindowUsage {
     pub(crate) fn as_grants(&self, rule: WindowRule) -> impl Iterator<Item = SliceGrant> {
         self.slices.iter().map(move |&SliceUsage { start, until, units }| match rule {
             WindowRule::Sliding(_) => SliceGrant { start, end: rule.slice(start).end, units },
-            WindowRule::Fixed(..) | WindowRule::Counter(..) => SliceGrant { start, end: until, units },
+            WindowRule::Fixed(..) | WindowRule::Counter(..) | WindowRule::Own(..) => {
+                SliceGrant { start, end: until, units }
+            }
         })
     }
 

@@ -12,9 +12,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use http::HeaderMap;
 use tollgate_api::{AcquireAnswer, AcquireRequest, LimitAnswer};
 use tollgate_limiter::{
-    Algorithm, BucketStatus, Budget, ClockReading, Costs, LeaderOptions, Limit, Limits, OnUnavailable,
+    Algorithm, BucketStatus, Budget, ClockReading, Costs, LeaderOptions, Limit, Limits, Matched, OnUnavailable,
 };
-use tollgate_shard::{Outcome, StandaloneAcquire, StandaloneShard};
+use tollgate_shard::{Outcome, StandaloneShard};
 
 use crate::listed_limits::ListedLimits;
 use cache::Cache;
@@ -266,8 +266,7 @@ impl LocalLimits {
     /// Charges the shard; a cost of 0 only reads. `None` if the shard cannot count the bucket.
     fn count(&mut self, bucket: &Bucket, cost: u64, clocks: ClockReading) -> Option<BucketStatus> {
         let matched = bucket.matched.as_ref().filter(|_| !bucket.has_permits())?;
-        let request = StandaloneAcquire { bucket: matched.bucket, cost, inline: matched.inline() };
-        match self.shard.acquire(&self.limits, clocks, [request]).pop()?.outcome {
+        match self.shard.acquire_matched(&self.limits, clocks, [&Matched { cost, ..matched.clone() }]).pop()?.outcome {
             Outcome::Admitted(status, _) | Outcome::Denied(status) | Outcome::Contended(status) => Some(status),
             Outcome::Refused(_) | Outcome::Unavailable | Outcome::Unknown | Outcome::Overdue | Outcome::Overloaded => {
                 None

@@ -83,6 +83,7 @@ OPERATIONS = [
     Operation("GET", "/v1/buckets/{limit}", "bucket", labels=True),
     Operation("DELETE", "/v1/buckets/{limit}", "reset_bucket", labels=True),
     Operation("PATCH", "/v1/buckets/{limit}", "correct_bucket", labels=True),
+    Operation("POST", "/v1/buckets/{limit}/credits", "grant_credits", idempotent=True, labels=True, takes_ms=30_000),
     Operation("POST", "/v1/buckets/{limit}/reconcile", "reconcile_bucket", labels=True, takes_ms=30_000),
     Operation("GET", "/v1/cluster", "cluster"),
     Operation("POST", "/v1/cluster/nodes", "add_node", idempotent=True),

@@ -30,7 +30,7 @@ pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violatio
 
     let first_fault = random.within(0..=2);
     for round in 0..3 {
-        let leader = leader_of(stage, shard);
+        let leader = stage.leader_of(shard);
 
         // The leader applies some of these, but its response is lost, and the node retries.
         for delay in 1..=4 {
@@ -51,7 +51,7 @@ pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violatio
         let added = if is_acknowledged(stage, Correction::Add(4)) { 4 } else { 0 };
         (1..=3).for_each(|id| start(stage, id, Correction::Subtract { units: 1, floor: 0 }));
         stage.pass(random.within(0..=8));
-        fail(stage, leader, (first_fault + round) % 3)?;
+        stage.fail(leader, (first_fault + round) % 3)?;
         at_most("the bucket after a failover", drain(stage), 10 + 3 - if is_set { added } else { 0 })?;
     }
 
@@ -60,19 +60,6 @@ pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violatio
     })?;
     stage.pass(1_000);
     exactly("freed units are available", "admitted after the usage was set", drain(stage), 5)
-}
-
-fn fail(stage: &mut Stage, leader: NodeId, fault: u64) -> Result<(), Violation> {
-    match fault {
-        0 => stage.restart(leader)?,
-        1 => stage.reboot(leader),
-        _ => {
-            let links = stage.isolate(leader);
-            stage.pass(2_000);
-            stage.world.network.mend(&links);
-        }
-    }
-    stage.until_ready().map(|()| stage.pass(8_000))
 }
 
 /// Returns whether the correction was acknowledged.
@@ -88,8 +75,4 @@ fn start(stage: &Stage, id: NodeId, correction: Correction) {
 /// Takes all that the bucket admits, and returns the units.
 fn drain(stage: &mut Stage) -> u64 {
     (1..=3).map(|id| stage.admitted(id, "budget", CAPACITY)).sum()
-}
-
-fn leader_of(stage: &Stage, shard: u32) -> NodeId {
-    stage.node(1).and_then(|node| node.cluster_status().shards[shard as usize].leader).unwrap_or(1)
 }

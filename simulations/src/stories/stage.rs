@@ -264,6 +264,25 @@ impl Stage {
         self.count_fault("loss of power");
     }
 
+    /// Restarts a node, cuts its power or isolates it, for `fault` 0, 1 or 2. Then waits until the cluster has recovered.
+    pub(super) fn fail(&mut self, id: NodeId, fault: u64) -> Result<(), Violation> {
+        match fault {
+            0 => self.restart(id)?,
+            1 => self.reboot(id),
+            _ => {
+                let links = self.isolate(id);
+                self.pass(2_000);
+                self.world.network.mend(&links);
+            }
+        }
+        self.until_ready().map(|()| self.pass(8_000))
+    }
+
+    /// Returns a shard's leader as node 1 knows it, or else node 1.
+    pub(super) fn leader_of(&self, shard: u32) -> NodeId {
+        self.node(1).and_then(|node| node.cluster_status().shards[shard as usize].leader).unwrap_or(1)
+    }
+
     /// Sets the condition of every machine's disk.
     pub(super) fn set_disks(&self, condition: Condition) {
         self.world.machines.values().for_each(|machine| machine.disk.set_condition(condition));

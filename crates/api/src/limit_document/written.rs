@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
-use serde::de::{self, MapAccess, SeqAccess, Unexpected, Visitor};
+use serde::de::{self, IntoDeserializer, MapAccess, SeqAccess, Unexpected, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::rate::{WrittenPeriod, WrittenRate};
-use super::{Algorithm, Calendar, Consistency, LimitDocument, LimitScope, LimitSource, OnUnavailable};
-use crate::{LabelPatterns, SlicesDocument, integer, unique_map};
+use super::{Algorithm, Calendar, Consistency, LimitDocument, LimitScope, LimitSource, OnUnavailable, RateBy};
+use crate::{LabelPatterns, Period, SlicesDocument, integer, unique_map};
 
 type Conditions = BTreeMap<String, LabelPatterns>;
 
@@ -49,7 +49,13 @@ pub(super) struct WrittenLimit {
     #[serde(deserialize_with = "present")]
     calendar: Option<Calendar>,
     #[serde(deserialize_with = "present")]
-    ttl: Option<crate::Period>,
+    rate_by: Option<RateBy>,
+    #[serde(deserialize_with = "present")]
+    anchor: Option<String>,
+    #[serde(deserialize_with = "lockout")]
+    lockout: Option<Vec<Period>>,
+    #[serde(deserialize_with = "present")]
+    ttl: Option<Period>,
     #[serde(deserialize_with = "integer::some_whole")]
     max_debt: Option<u64>,
     #[serde(deserialize_with = "max_loss")]
@@ -96,6 +102,9 @@ impl TryFrom<WrittenLimit> for LimitDocument {
             per: per.map(|per| per.resolve(written.calendar.is_some())),
             burst_limit: written.burst_limit,
             calendar: written.calendar,
+            rate_by: written.rate_by,
+            anchor: written.anchor,
+            lockout: written.lockout,
             ttl: written.ttl,
             max_debt: written.max_debt,
             max_loss: written.max_loss,
@@ -170,6 +179,29 @@ impl<'de> Visitor<'de> for NamesVisitor {
 
     fn visit_seq<A: SeqAccess<'de>>(self, names: A) -> Result<Vec<String>, A::Error> {
         Vec::deserialize(SeqAccessDeserializer::new(names))
+    }
+}
+
+/// Reads one duration, or a list of them.
+fn lockout<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Vec<Period>>, D::Error> {
+    deserializer.deserialize_any(LockoutVisitor).map(Some)
+}
+
+struct LockoutVisitor;
+
+impl<'de> Visitor<'de> for LockoutVisitor {
+    type Value = Vec<Period>;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("a duration such as `15m`, or a list such as `[15m, 1h, 24h]`")
+    }
+
+    fn visit_str<E: de::Error>(self, duration: &str) -> Result<Vec<Period>, E> {
+        Period::deserialize(duration.into_deserializer()).map(|duration| vec![duration])
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, durations: A) -> Result<Vec<Period>, A::Error> {
+        Vec::deserialize(SeqAccessDeserializer::new(durations))
     }
 }
 

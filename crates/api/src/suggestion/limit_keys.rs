@@ -11,7 +11,7 @@ const BURST: &str = "burst bursts burst_size burst_capacity burst_max max_burst 
 /// The fields of a limit.
 const FIELDS: &str = "name prefix match except replaces unit by scope algorithm requests_per_minute rate per \
                       burst_limit calendar ttl max_debt max_loss consistency on_unavailable shadow adaptive \
-                      shared_strict slices";
+                      shared_strict slices rate_by anchor lockout";
 
 /// Words for the number in a rate.
 const COUNTS: &str = "limit max quota rate requests tokens";
@@ -145,8 +145,13 @@ pub(super) const KEYS: Table = &[
         "use `calendar`, such as `algorithm: fixed_window, per: 1d, calendar: Europe/Berlin`",
     ),
     (
-        "block_duration ban_time ban_duration lockout cooldown penalty",
-        "use the configuration's top-level `penalty` to block users who are denied often",
+        "block_duration ban_time ban_duration cooldown penalty",
+        "use `lockout` to block a key after a denial, such as `lockout: [15m, 1h]`",
+    ),
+    ("plans rates quotas tiers", "use `rate_by`, such as `rate_by: {label: plan, values: {pro: 100000}}`"),
+    (
+        "billing_day reset_day start_day",
+        "use `anchor` with the label that holds the day, such as `anchor: billing_day`",
     ),
     ("config typed_config options settings", "write its keys in the limit itself, such as `rate: 100, per: 1m`"),
     ("description comment note", "a limit has no description; in YAML, write a comment after `#`"),

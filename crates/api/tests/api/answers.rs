@@ -147,14 +147,16 @@ fn a_bucket_says_whose_it_is() {
         prefix: "app".to_owned(),
         labels: BTreeMap::from([("user".to_owned(), "42".to_owned())]),
         limit: 100,
+        used: 60,
+        credits: 5,
         remaining: 40,
         retry_after_ms: Some(0),
         reset_after_ms: 7200,
     };
     check(
         &bucket,
-        json!({"name":"pro","prefix":"app","labels":{"user":"42"},"limit":100,"remaining":40,"retry_after_ms":0,
-            "reset_after_ms":7200}),
+        json!({"name":"pro","prefix":"app","labels":{"user":"42"},"limit":100,"used":60,"credits":5,"remaining":40,
+            "retry_after_ms":0,"reset_after_ms":7200}),
     );
 }
 

@@ -6,13 +6,13 @@ use reqwest::header::HeaderMap;
 use tollgate_api::{
     AcquireAnswer, AcquireBatchAnswer, AcquireBatchRequest, AcquireManyAnswer, AcquireManyRequest, AcquireRequest,
     AddNodeRequest, AlertsAnswer, BatchAnswer, BatchEstimate, BucketAnswer, BudgetAnswer, ClusterAnswer,
-    CorrectionAnswer, CorrectionRequest, ExplainAnswer, Explanation, Health, JoinTokenAnswer, KeyAnswer, KeyChange,
-    KeyList, KeyRequest, KeyRevocation, KeyRotation, LimitDocument, LimitList, ModeAnswer, ModeRequest, OutcomesAnswer,
-    OutcomesRequest, PriceList, ProviderAnswer, ProviderDocument, ProviderList, ReconcileAnswer, ReconcileRequest,
-    RenewAnswer, RenewRequest, ReplicationAnswer, ReplicationRequest, ReportAnswer, ReportRequest, ResetAnswer,
-    ResultList, ResumeRequest, RouteDocument, RouteList, SettleAnswer, SettleRequest, SilenceAnswer, SilenceList,
-    SilenceRequest, SizingRequest, SpendAnswer, SpendRequest, StatsAnswer, TestAlertAnswer, TestAlertRequest,
-    TokenAnswer, TokenList, TokenRequest,
+    CorrectionAnswer, CorrectionRequest, CreditsAnswer, CreditsRequest, ExplainAnswer, Explanation, Health,
+    JoinTokenAnswer, KeyAnswer, KeyChange, KeyList, KeyRequest, KeyRevocation, KeyRotation, LimitDocument, LimitList,
+    ModeAnswer, ModeRequest, OutcomesAnswer, OutcomesRequest, PriceList, ProviderAnswer, ProviderDocument,
+    ProviderList, ReconcileAnswer, ReconcileRequest, RenewAnswer, RenewRequest, ReplicationAnswer, ReplicationRequest,
+    ReportAnswer, ReportRequest, ResetAnswer, ResultList, ResumeRequest, RouteDocument, RouteList, SettleAnswer,
+    SettleRequest, SilenceAnswer, SilenceList, SilenceRequest, SizingRequest, SpendAnswer, SpendRequest, StatsAnswer,
+    TestAlertAnswer, TestAlertRequest, TokenAnswer, TokenList, TokenRequest,
 };
 
 use super::{Api, Client};
@@ -104,6 +104,7 @@ impl<T: Target> Api<T> {
         replication() -> ReplicationAnswer;
         set_replication(request: &ReplicationRequest) -> ReplicationAnswer;
         correct_bucket(bucket: &BucketQuery, request: &CorrectionRequest) -> CorrectionAnswer;
+        grant_credits(bucket: &BucketQuery, request: &CreditsRequest) -> CreditsAnswer;
         reconcile_bucket(bucket: &BucketQuery, request: &ReconcileRequest) -> ReconcileAnswer;
         alerts() -> AlertsAnswer;
         test_alert(request: &TestAlertRequest) -> TestAlertAnswer;

@@ -259,7 +259,7 @@ pub struct PutArguments {
 pub enum BucketsCommand {
     /// Show a bucket's remaining capacity
     Get(BucketArguments),
-    /// Reset a bucket to full capacity
+    /// Reset a bucket to full capacity, and lift its lockout
     Reset(BucketArguments),
     /// Set a bucket's usage
     ///
@@ -279,6 +279,17 @@ pub enum BucketsCommand {
         /// Units to add, or to free if negative; a dollar is 1000000 cost_micros
         #[arg(allow_negative_numbers = true)]
         units: i64,
+    },
+    /// Add credits to a bucket's current window, once for each ID
+    Grant {
+        /// The bucket.
+        #[command(flatten)]
+        bucket: BucketArguments,
+        /// Units to add to the capacity; a dollar is 1000000 cost_micros
+        units: u64,
+        /// Identifies the purchase, such as the number of an invoice
+        #[arg(long)]
+        id: String,
     },
     /// Make a budget's usage agree with the spend report
     ///

@@ -46,6 +46,7 @@ Examples:
   tollgate buckets reset search --label user=42 --prefix shop
   tollgate buckets set search 100 --label user=42
   tollgate buckets adjust search-cost -2500000  # free $2.50
+  tollgate buckets grant monthly 500 --label customer=ann --id INV-1042
   tollgate buckets reconcile search-cost --dry-run";
 
 pub(super) const CLUSTER_EXAMPLES: &str = "\

@@ -45,7 +45,11 @@ pub(super) fn render(command: &Command, reply: &Reply, is_terminal: bool) -> Out
         Command::Buckets(BucketsCommand::Reset(bucket)) => {
             done(reply, &format!("reset the bucket of limit {}", bucket.limit))
         }
-        Command::Buckets(BucketsCommand::Set { .. } | BucketsCommand::Adjust { .. }) => corrections::corrected(reply),
+        Command::Buckets(BucketsCommand::Set { .. }) => corrections::corrected(reply, 0),
+        Command::Buckets(BucketsCommand::Adjust { units, .. }) => {
+            corrections::corrected(reply, (*units).min(0).unsigned_abs())
+        }
+        Command::Buckets(BucketsCommand::Grant { .. }) => corrections::granted(reply),
         Command::Buckets(BucketsCommand::Reconcile { dry_run, .. }) => corrections::reconciled(reply, *dry_run),
         Command::Cluster(arguments) => cluster(arguments, reply, is_terminal),
         Command::Audit(_) => tokens::audit(reply, is_terminal),
@@ -161,8 +165,9 @@ fn bucket(reply: &Reply, is_terminal: bool) -> Result<Rendered, Error> {
         format!("{}/{}", bucket.remaining, bucket.limit),
         bucket.retry_after_ms.map_or_else(|| NEVER.to_owned(), duration),
         duration(bucket.reset_after_ms),
+        bucket.used.to_string(),
     ];
-    let header = ["LIMIT", "PREFIX", "LABELS", "LEFT", "RETRY", "RESET"];
+    let header = ["LIMIT", "PREFIX", "LABELS", "LEFT", "RETRY", "RESET", "USED"];
     Ok((table::render(header, [row], is_terminal), Verdict::Yes))
 }
 

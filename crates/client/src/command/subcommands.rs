@@ -3,7 +3,9 @@
 use std::path::PathBuf;
 
 use clap::Subcommand;
-use tollgate_api::{AddNodeRequest, CorrectionRequest, ReconcileRequest, ReplicationRequest, TestAlertRequest};
+use tollgate_api::{
+    AddNodeRequest, CorrectionRequest, CreditsRequest, ReconcileRequest, ReplicationRequest, TestAlertRequest,
+};
 
 use super::arguments::{
     self, AcquireArguments, AlertsArguments, AlertsCommand, AuditArguments, BucketsCommand, ClusterArguments,
@@ -36,7 +38,7 @@ pub enum Command {
     /// Manage limits
     #[command(after_help = examples::LIMITS_EXAMPLES)]
     Limits(LimitsArguments),
-    /// Show, reset or correct a bucket
+    /// Show, reset or correct a bucket, or grant credits
     #[command(subcommand, after_help = examples::BUCKETS_EXAMPLES)]
     Buckets(BucketsCommand),
     /// Show cluster status and manage nodes
@@ -165,6 +167,9 @@ impl BucketsCommand {
             }
             Self::Adjust { ref bucket, units } => {
                 Call::correct_bucket(&bucket.to_query()?, &CorrectionRequest { used: None, adjust: Some(units) })
+            }
+            Self::Grant { ref bucket, units, ref id } => {
+                Call::grant_credits(&bucket.to_query()?, &CreditsRequest { units, id: id.clone() })
             }
             Self::Reconcile { ref bucket, dry_run } => {
                 Call::reconcile_bucket(&bucket.to_query()?, &ReconcileRequest { dry_run })

@@ -42,8 +42,8 @@ pub use node::author::{acting_for, configuration_author};
 pub use node::dispatcher::PeerService;
 pub use node::fixed_settings::FixedSettings;
 pub use node::handle::{
-    Alerts, Buckets, BudgetUsage, CorrectionError, Definitions, Guards, LimitAdmin, Membership, Node, Providers, Slice,
-    TokenAdmin,
+    Alerts, BucketReading, Buckets, BudgetUsage, CorrectionError, Definitions, Guards, LimitAdmin, Membership, Node,
+    Providers, Slice, TokenAdmin,
 };
 pub use node::identity::{IdentityError, NodeIdentity, cluster_of};
 pub use node::ignored_limits::IgnoredLimits;

@@ -5,10 +5,10 @@
 //! # Invariants
 //!
 //! - The cache never admits a request.
-//! - A denial applies only to the same bucket and cost, and ends no later than the leader's would.
+//! - A denial applies only to the same bucket, cost and entitlement, and ends no later than the leader's would.
 //! - A response is not cached if an invalidation has happened since its request was sent.
 
-use tollgate_limiter::{BucketId, BucketStatus, Key, Planted, ShardId};
+use tollgate_limiter::{BucketId, BucketStatus, Entitlement, Key, Matched, Planted, ShardId};
 
 use crate::sync::{AtomicU64, Mutex, MutexGuard, Ordering};
 
@@ -18,12 +18,32 @@ const SLOTS: usize = 16_384;
 /// Number of slots that share a lock.
 const SLOTS_PER_STRIPE: usize = 256;
 
+/// What a request asks of a bucket.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Demand {
+    pub cost: u64,
+    pub entitlement: Entitlement,
+}
+
+impl From<u64> for Demand {
+    fn from(cost: u64) -> Self {
+        Self { cost, entitlement: Entitlement::default() }
+    }
+}
+
+impl From<&Matched> for Demand {
+    fn from(matched: &Matched) -> Self {
+        let is_ignored = Planted::DenialsOutliveUpgrade.is_made();
+        Self { cost: matched.cost, entitlement: if is_ignored { Entitlement::default() } else { matched.entitlement } }
+    }
+}
+
 /// A cached response for one bucket.
 #[derive(Clone, Copy, Debug)]
 struct Entry {
     bucket: BucketId,
-    /// The denied cost, or 0 if the response was not a denial. A smaller cost may pass earlier, a larger one later.
-    cost: u64,
+    /// Its cost is 0 if the response was not a denial. A smaller cost or a larger quota may pass earlier.
+    denied: Demand,
     status: BucketStatus,
     round_trip: RoundTrip,
 }
@@ -63,8 +83,15 @@ impl DenialCache {
         self.epoch.load(Ordering::SeqCst)
     }
 
-    /// Caches a denial of `cost` units, or only the bucket's status if `cost` is 0. Does nothing if `epoch` is stale.
-    pub fn insert(&self, epoch: u64, bucket: BucketId, cost: u64, status: BucketStatus, round_trip: RoundTrip) {
+    /// Caches a denial, or only the bucket's status if the `denied` cost is 0. Does nothing if `epoch` is stale.
+    pub fn insert(
+        &self,
+        epoch: u64,
+        bucket: BucketId,
+        denied: impl Into<Demand>,
+        status: BucketStatus,
+        round_trip: RoundTrip,
+    ) {
         let (mut stripe, slot) = self.lock_slot(bucket.key);
 
         // Check under the lock: an invalidation increments the epoch before it takes the lock.
@@ -74,19 +101,20 @@ impl DenialCache {
         if stripe.is_empty() {
             stripe.resize(SLOTS_PER_STRIPE, None);
         }
-        stripe[slot] = Some(Entry { bucket, cost, status, round_trip });
+        stripe[slot] = Some(Entry { bucket, denied: denied.into(), status, round_trip });
     }
 
-    /// Returns the bucket's status if a cached denial of `cost` units is still valid.
+    /// Returns the bucket's status if a cached denial of `demand` is still valid.
     ///
     /// The denial expires `retry_after` after the request was sent, the earliest time at which a retry could pass. The
     /// reported wait counts from the response, which gives the latest such time.
-    pub fn get(&self, bucket: BucketId, cost: u64, mono_ns: i64) -> Option<BucketStatus> {
+    pub fn get(&self, bucket: BucketId, demand: impl Into<Demand>, mono_ns: i64) -> Option<BucketStatus> {
+        let demand = demand.into();
         let (stripe, slot) = self.lock_slot(bucket.key);
         let denial = (*stripe.get(slot)?)?;
         let since = |then_mono_ns: i64| mono_ns.saturating_sub(then_mono_ns).max(0);
         let age_ns = since(denial.round_trip.received_mono_ns);
-        let is_match = denial.bucket == bucket && denial.cost == cost && cost > 0;
+        let is_match = denial.bucket == bucket && denial.denied == demand && demand.cost > 0;
         let is_valid = is_match && since(denial.round_trip.sent_mono_ns) < denial.valid_for_ns();
         is_valid.then(|| BucketStatus {
             retry_after_ns: denial.status.retry_after_ns - age_ns,
@@ -102,7 +130,7 @@ impl DenialCache {
         let known = (*stripe.get(slot)?)?;
         let age_ns = mono_ns.saturating_sub(known.round_trip.received_mono_ns).max(0);
         let BucketStatus { remaining, retry_after_ns, reset_after_ns, .. } = known.status;
-        let refilled = if age_ns >= retry_after_ns { known.cost } else { 0 };
+        let refilled = if age_ns >= retry_after_ns { known.denied.cost } else { 0 };
         (known.bucket == bucket && age_ns < reset_after_ns).then_some(remaining.max(refilled))
     }
 
@@ -120,7 +148,7 @@ impl DenialCache {
         self.epoch.fetch_add(1, Ordering::SeqCst);
         let (mut stripe, slot) = self.lock_slot(bucket.key);
         if let Some(known) = stripe.get_mut(slot).and_then(Option::as_mut).filter(|known| known.bucket == bucket) {
-            known.cost = 0;
+            known.denied.cost = 0;
         }
     }
 

@@ -348,5 +348,5 @@ fn must_reserve_memory(requests: usize, limits: usize) -> bool {
 
 /// Returns whether the bucket alone decides for its limit.
 fn is_plain(Resolved { bucket, limit, cost, .. }: &Resolved<'_>) -> bool {
-    !limit.is_ban && !limit.is_shared && *cost <= limit.algorithm.capacity() && bucket.key != Key::UNPLACED
+    !limit.is_ban && !limit.is_shared && limit.decides(*cost) && bucket.key != Key::UNPLACED
 }

@@ -90,7 +90,7 @@ fn affects(request: &Request<'_>, before: &Limits, after: &Limits) -> bool {
 fn is_same_queue(old: &Matched, new: &Matched) -> bool {
     let (algorithm, adaptive) = (old.limit.algorithm, old.limit.adaptive.clone());
     (old.bucket, old.cost, algorithm.kind()) == (new.bucket, new.cost, new.limit.algorithm.kind())
-        && new.cost <= new.limit.algorithm.capacity()
+        && new.limit.decides(new.cost)
         && permit_ttl_ns(&old.limit) == permit_ttl_ns(&new.limit)
         && *old.limit == Limit { algorithm, adaptive, ..Limit::clone(&new.limit) }
 }

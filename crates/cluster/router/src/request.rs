@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use smallvec::SmallVec;
 use tollgate_limiter::{
-    Algorithm, BucketId, Costs, Grouping, Key, Limit, LimitId, LimitName, Limits, Matched, Pace, Planted, TenantId,
+    Algorithm, BucketId, Costs, Entitlement, Grouping, Key, Limit, LimitId, LimitName, Limits, Matched, Pace, Planted,
+    TenantId,
 };
 use tollgate_peers::span::nanos;
 
@@ -72,7 +73,13 @@ impl InlineLimit {
     #[inline]
     pub(crate) fn resolved(&self, key: Key, cost: u64) -> Resolved<'_> {
         let base = Some(Key::from_bits(key.bits() ^ self.variant));
-        Resolved { bucket: BucketId::new(self.id, key), limit: &self.limit, cost, base }
+        Resolved {
+            bucket: BucketId::new(self.id, key),
+            limit: &self.limit,
+            cost,
+            base,
+            entitlement: Entitlement::default(),
+        }
     }
 }
 
@@ -114,11 +121,12 @@ pub(crate) struct Resolved<'a> {
     pub(crate) cost: u64,
     /// The base key, if the limit is inline.
     pub(crate) base: Option<Key>,
+    pub(crate) entitlement: Entitlement,
 }
 
 impl Resolved<'_> {
     pub(crate) fn to_matched(self) -> Matched {
-        Matched { bucket: self.bucket, limit: Arc::clone(self.limit), cost: self.cost }
+        Matched { bucket: self.bucket, limit: Arc::clone(self.limit), cost: self.cost, entitlement: self.entitlement }
     }
 }
 
@@ -161,7 +169,8 @@ impl<'a> Request<'a> {
         limits.select(self.prefix, self.costs, label, |selected| {
             let (limit, cost) = (selected.limit(), selected.cost);
             if only.is_none_or(|selects| selects(limit)) {
-                visit(Resolved { bucket: limits.bucket(selected, self.prefix, label), limit, cost, base: None });
+                let (bucket, entitlement) = (limits.bucket(selected, self.prefix, label), limit.entitlement(label));
+                visit(Resolved { bucket, limit, cost, base: None, entitlement });
             }
         });
         self.inline.iter().filter_map(|limit| self.match_inline(limit)).for_each(visit);

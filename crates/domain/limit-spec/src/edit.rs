@@ -24,6 +24,7 @@ pub fn completed_edit(edit: LimitDocument, present: &Limit) -> LimitDocument {
     }
 
     let stored = document_from_limit(present);
+    let edit = LimitDocument { rate_by: edit.rate_by.or(stored.rate_by.clone()), ..edit };
     let edit = with_counting(edit, &stored, present);
     LimitDocument {
         prefix: stored.prefix,
@@ -32,6 +33,8 @@ pub fn completed_edit(edit: LimitDocument, present: &Limit) -> LimitDocument {
         except: edit.except.or(stored.except),
         replaces: edit.replaces.or(stored.replaces),
         unit: edit.unit.or(stored.unit),
+        anchor: edit.anchor.or(stored.anchor),
+        lockout: edit.lockout.or(stored.lockout),
         scope: edit.scope.or(stored.scope),
         max_debt: edit.max_debt.or(stored.max_debt),
         max_loss: edit.max_loss.or(stored.max_loss),
@@ -68,6 +71,8 @@ fn with_counting(mut edit: LimitDocument, stored: &LimitDocument, present: &Limi
         }
         Algorithm::FixedWindow | Algorithm::LeakyBucket | Algorithm::Concurrency => false,
     };
+    let follows_default =
+        follows_default || was == Algorithm::TokenBucket && edit.rate_by.is_some() && plain.burst_limit.is_none();
     let algorithm = if follows_default { edit.effective_algorithm() } else { edit.algorithm.unwrap_or(was) };
     edit.algorithm = Some(algorithm);
 

@@ -6,6 +6,7 @@
 
 mod edit;
 mod meaning;
+mod per_key;
 mod to_document;
 
 use std::collections::BTreeMap;
@@ -13,7 +14,7 @@ use std::collections::BTreeMap;
 use tollgate_api::{FieldError, LabelPatterns, LimitDocument, Period, PeriodUnit, SlicesDocument, TierDocument};
 use tollgate_limiter::{
     Algorithm, Calendar, CalendarUnit, ClientSlices, Consistency, Limit, LimitError, LimitName, MAX_UNITS,
-    OnUnavailable, Pace, Pattern, Quota, Region, Scope, Selector, Unit, Zone,
+    OnUnavailable, Pace, Pattern, Quota, RateBy, Region, Scope, Selector, Unit, Zone,
 };
 
 pub use edit::{completed_edit, is_whole_definition, usage_loss};
@@ -68,10 +69,18 @@ pub fn inline_limit_from_document(document: &LimitDocument) -> Result<Limit, Fie
     Ok(Limit { is_default_window: document.algorithm.is_none() && limit.algorithm.pace().is_none(), ..limit })
 }
 
-fn max_loss_of(document: &LimitDocument, algorithm: Algorithm) -> Result<Option<u64>, FieldError> {
+fn max_loss_of(
+    document: &LimitDocument,
+    algorithm: Algorithm,
+    rate_by: Option<&RateBy>,
+) -> Result<Option<u64>, FieldError> {
     let (most, reason) = match algorithm {
         Algorithm::LeakyBucket(_) | Algorithm::Concurrency { .. } => (0, "this algorithm commits every unit first"),
         _ if document.is_ban() => return Ok(document.max_loss),
+        _ if document.anchor.is_some() => (0, "a limit with `anchor` commits every unit first"),
+        _ if let Some(by) = rate_by => {
+            (by.smallest_quota() / 10, "a tenth of the smallest rate that `rate_by` can select")
+        }
         _ => (algorithm.capacity() / 10, "a tenth of the burst or rate"),
     };
     match document.max_loss {
@@ -100,6 +109,8 @@ fn named_limit(name: LimitName, document: &LimitDocument) -> Result<Limit, Field
     // Ranges are checked before any value is converted, so the conversions below cannot overflow.
     document.validate()?;
     let algorithm = algorithm_of(document)?;
+    per_key::check_combination(document, algorithm)?;
+    let rate_by = per_key::rate_by_of(document)?;
     let limit = Limit {
         name,
         prefix: document.prefix.clone(),
@@ -119,7 +130,10 @@ fn named_limit(name: LimitName, document: &LimitDocument) -> Result<Limit, Field
         shadow: document.shadow == Some(true),
         reservation_ttl_ns: reservation_ttl_ns(document, algorithm)?,
         max_debt: document.max_debt,
-        max_loss: max_loss_of(document, algorithm)?,
+        max_loss: max_loss_of(document, algorithm, rate_by.as_ref())?,
+        rate_by: rate_by.map(Box::new),
+        anchor: document.anchor.clone(),
+        lockout: per_key::lockout_of(document)?,
         slices: slices_of(document, algorithm)?,
         is_default_window: false,
         origin: None,
@@ -209,7 +223,9 @@ fn rate_of(document: &LimitDocument) -> Result<Rate, FieldError> {
         }
         (None, Some(units), Some(per)) => return Ok(Rate { units, per, key: "rate" }),
         // A ban needs no period.
-        (None, Some(0), None) => return Ok(Rate { units: 0, per: Period::new(1, PeriodUnit::Minute), key: "rate" }),
+        (None, Some(0), None) if document.is_ban() => {
+            return Ok(Rate { units: 0, per: Period::new(1, PeriodUnit::Minute), key: "rate" });
+        }
         (Some(_), Some(_), _) => ("rate", "cannot be combined with `requests_per_minute`"),
         (Some(_), None, Some(_)) => {
             ("per", "cannot be combined with `requests_per_minute`: remove `per`, or use it with `rate`")
@@ -247,7 +263,9 @@ fn calendar_window_of(document: &LimitDocument) -> Result<Algorithm, FieldError>
     };
     let zone = document.calendar.as_ref().map_or(Ok(None), zone_of)?;
     let quota = Quota::new(rate.units.max(1), unit.longest_ns()).map_err(|error| rate.error(error))?;
-    Ok(Algorithm::FixedWindow(quota, Some(Calendar::new(unit, zone))))
+    let is_anchored = document.anchor.is_some() && unit == CalendarUnit::Month;
+    let calendar = if is_anchored { Calendar::anchored(zone) } else { Calendar::new(unit, zone) };
+    Ok(Algorithm::FixedWindow(quota, Some(calendar)))
 }
 
 /// The zone of a calendar; `None` for Coordinated Universal Time.

@@ -239,6 +239,9 @@ fn a_period_of_a_minute_or_more_is_a_sliding_window_unless_it_has_a_burst() {
 #[test]
 fn what_is_absent_has_the_documented_default() {
     let expected = Limit {
+        rate_by: None,
+        anchor: None,
+        lockout: None,
         name: LimitName::new("n").expect("a legal name"),
         is_default_window: false,
         origin: None,
@@ -386,6 +389,7 @@ prop_compose! {
             _ => None,
         };
         Limit {
+rate_by: None, anchor: None, lockout: None,
             name: LimitName::new(name).expect("a legal name"),
             prefix, selectors, algorithm, shadow, on_unavailable,
             adaptive: None,

@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde::de::value::{Error as ValueError, SeqDeserializer};
 use tollgate_api::{LabelPatterns, LimitDocument, LimitScope, Period, PeriodUnit, Share, SlicesDocument};
 use tollgate_limiter::{
-    Algorithm, CalendarUnit, ClientSlices, Consistency, Limit, OnUnavailable, Pace, Pattern, Selector, Zone,
+    Algorithm, CalendarUnit, ClientSlices, Consistency, Limit, OnUnavailable, Pace, Pattern, RateBy, Selector, Zone,
 };
 
 use super::{DAY_NS, MINUTE_NS, SECOND_NS, UTC};
@@ -23,6 +23,13 @@ pub fn document_from_limit(limit: &Limit) -> LimitDocument {
         unit: limit.unit.shared().map(|unit| unit.to_string()),
         by: limit.by.clone(),
         scope: limit.is_regional().then_some(LimitScope::Region),
+        rate_by: limit
+            .rate_by
+            .as_deref()
+            .cloned()
+            .map(|RateBy { label, values, .. }| tollgate_api::RateBy { label, values }),
+        anchor: limit.anchor.clone(),
+        lockout: limit.lockout.map(|lockout| lockout.durations_ns().map(period_of).collect()),
         ttl: Some(period_of(limit.reservation_ttl_ns)),
         max_debt: limit.max_debt,
         max_loss: limit.max_loss,
@@ -36,7 +43,7 @@ pub fn document_from_limit(limit: &Limit) -> LimitDocument {
     };
 
     let document = with_algorithm(document, limit.adaptive.as_deref().copied().unwrap_or(limit.algorithm));
-    if limit.is_ban { banned(document) } else { document }
+    if limit.is_ban || limit.rate_by.as_ref().is_some_and(|by| by.fallback == 0) { banned(document) } else { document }
 }
 
 fn slices_document(ClientSlices { max_permille, ttl_ns }: ClientSlices) -> SlicesDocument {

@@ -46,9 +46,10 @@ impl<'a> LeaderStep<'a> {
             return Some(*spec);
         }
 
-        // An adaptive limit returns to its full rate by itself, and must then still count what it has lost.
+        // An adaptive limit returns to its full rate by itself, and must then still count what it has lost. So must
+        // the plans of a limit whose `rate` alone is lowered.
         let capacity = spec.algorithm.capacity();
-        let is_lowered = capacity < old.capacity() && capacity == limit.full_capacity();
+        let is_lowered = capacity < old.capacity() && capacity == limit.full_capacity() && limit.rate_by.is_none();
         if !is_lowered || spec.algorithm.is_of_permits() || !state.has_lost_allowance(spec.id, self.now) {
             return None;
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use tollgate_counters::CounterStep;
 use tollgate_limiter::{
-    AcquireInput, AcquireOrigin, Algorithm, BucketId, Consistency, Correction, Credit, Receipt, Settlement,
+    AcquireInput, AcquireOrigin, Algorithm, BucketId, Consistency, Correction, Credit, Entitlement, Receipt, Settlement,
 };
 
 use crate::holds::HoldId;
@@ -49,8 +49,8 @@ pub enum ShardRequest {
     /// Acquire from all of these buckets or none: [`ShardResponse::AcquiredAll`]. They must not name a hold or a maximum
     /// wait.
     AcquireAll(Vec<RequestPart>),
-    /// Change a bucket's usage, once per request id: [`ShardResponse::Settled`].
-    Correct(BucketId, u128, Correction),
+    /// Change a bucket's usage or quota, once per request id: [`ShardResponse::Settled`].
+    Correct(BucketId, u128, Correction, Entitlement),
     /// Run commands and scripts on counters: [`ShardResponse::Counted`].
     Count(Arc<CounterStep>),
 }

@@ -2,7 +2,7 @@
 
 use tollgate_limiter::{
     AcquireOrigin, Algorithm, BucketId, BucketStatus, ClockReading, Command, Consistency, LeaderOptions, Limits,
-    Receipt, State, TenantId,
+    Matched, Receipt, State, TenantId,
 };
 
 use crate::context::Context;
@@ -75,16 +75,37 @@ impl StandaloneShard {
         clocks: ClockReading,
         requests: impl IntoIterator<Item = StandaloneAcquire>,
     ) -> Vec<BucketResult> {
-        let call = |(index, request): (usize, StandaloneAcquire)| ShardCall {
-            request: ShardRequest::Acquire(
-                request.acquire(limits.version()),
-                AcquireOrigin { tenant, ..AcquireOrigin::default() },
-                None,
-            ),
+        let origin = AcquireOrigin { tenant, ..AcquireOrigin::default() };
+        self.acquire_from(limits, clocks, requests.into_iter().map(|request| (request, origin)))
+    }
+
+    /// Like [`StandaloneShard::acquire`], with the entitlement and the lockout of each match.
+    pub fn acquire_matched<'a>(
+        &mut self,
+        limits: &Limits,
+        clocks: ClockReading,
+        matches: impl IntoIterator<Item = &'a Matched>,
+    ) -> Vec<BucketResult> {
+        let request = |matched: &Matched| {
+            let Matched { bucket, cost, entitlement, ref limit } = *matched;
+            let origin = AcquireOrigin { entitlement, lockout: limit.lockout, ..AcquireOrigin::default() };
+            (StandaloneAcquire { bucket, cost, inline: matched.inline() }, origin)
+        };
+        self.acquire_from(limits, clocks, matches.into_iter().map(request))
+    }
+
+    fn acquire_from(
+        &mut self,
+        limits: &Limits,
+        clocks: ClockReading,
+        requests: impl Iterator<Item = (StandaloneAcquire, AcquireOrigin)>,
+    ) -> Vec<BucketResult> {
+        let call = |(index, (request, origin)): (usize, (StandaloneAcquire, AcquireOrigin))| ShardCall {
+            request: ShardRequest::Acquire(request.acquire(limits.version()), origin, None),
             waiter: Some(BatchIndex(index)),
         };
 
-        let calls: Vec<_> = requests.into_iter().enumerate().map(call).collect();
+        let calls: Vec<_> = requests.enumerate().map(call).collect();
 
         // Without replication, every decided request gets its response within the step.
         let mut results = vec![BucketResult::UNAVAILABLE; calls.len()];

@@ -10,7 +10,9 @@ use super::limit_usage::LimitUsage;
 use super::withheld_refunds::Freed;
 use crate::state::LimitState;
 use crate::window::WindowRule;
-use crate::{BucketId, Key, Planted, SettleError, Settled, SettlementId, SettlementRecord, ShardTime, State};
+use crate::{
+    BucketId, Entitlement, Key, Planted, SettleError, Settled, SettlementId, SettlementRecord, ShardTime, State,
+};
 
 /// A change to a bucket's usage, in the limit's unit.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
@@ -28,6 +30,13 @@ pub enum Correction {
     },
     /// Raises the usage, if it is lower.
     RaiseTo(u64),
+    /// Raises the quota of the current window, and leaves the usage. Its result converts to [`ToppedUp`](crate::ToppedUp).
+    TopUp {
+        /// The units to add; at least 1.
+        units: u64,
+        /// The hash of the caller's ID. It adds units to a bucket only once.
+        id: u128,
+    },
 }
 
 impl Leader {
@@ -48,7 +57,7 @@ impl Leader {
         state: &State,
         now: ShardTime,
         (bucket, request): (BucketId, u128),
-        correction: Correction,
+        (correction, entitlement): (Correction, Entitlement),
     ) -> Result<Settled, SettleError> {
         let id = SettlementId::new(request, bucket.key);
         if let Some(record) = state.settlement(id).filter(|_| !Planted::CorrectionRepeated.is_made()) {
@@ -58,25 +67,38 @@ impl Leader {
             return Err(SettleError::UnderWay(*record));
         }
 
-        let before = self.usage(state, now, bucket);
-        match correction {
-            Correction::Set(units) => {
-                self.reset(state, bucket, now);
-                self.add_usage(state, now, bucket, units);
-            }
-            Correction::Add(units) => self.add_usage(state, now, bucket, units),
-            Correction::RaiseTo(units) => self.add_usage(state, now, bucket, units.saturating_sub(before)),
-            Correction::Subtract { units, floor } => {
-                self.subtract_usage(state, now, bucket, units.min(before.saturating_sub(floor)));
-            }
-        }
-
-        let after = self.usage(state, now, bucket);
-        let settled = Settled { returned: before.saturating_sub(after), charged: after.saturating_sub(before) };
+        let settled = self.apply_correction(state, now, (bucket, entitlement), correction);
         let record = SettlementRecord { settled, ..SettlementRecord::of_reset(request, now) };
         self.settling.insert(id, record);
         self.pending.settle(id, record);
         Ok(settled)
+    }
+
+    fn apply_correction(
+        &mut self,
+        state: &State,
+        now: ShardTime,
+        entitled @ (bucket, _): (BucketId, Entitlement),
+        correction: Correction,
+    ) -> Settled {
+        let before = self.usage(state, now, bucket);
+        match correction {
+            Correction::Set(units) => {
+                self.reset(state, bucket, now);
+                self.add_usage(state, now, entitled, units);
+            }
+            Correction::Add(units) => self.add_usage(state, now, entitled, units),
+            Correction::RaiseTo(units) => self.add_usage(state, now, entitled, units.saturating_sub(before)),
+            Correction::Subtract { units, floor } => {
+                self.subtract_usage(state, now, bucket, units.min(before.saturating_sub(floor)));
+            }
+            Correction::TopUp { units, id } => {
+                return self.top_up(state, now, entitled, (units, id)).unwrap_or_default();
+            }
+        }
+
+        let after = self.usage(state, now, bucket);
+        Settled { returned: before.saturating_sub(after), charged: after.saturating_sub(before) }
     }
 
     /// Returns a bucket's usage, including any debt beyond its capacity.
@@ -100,12 +122,15 @@ impl Leader {
         units((granted, self.limits.get(limit).unwrap_or(&LimitUsage::new(granted)))).unwrap_or(0)
     }
 
-    pub(super) fn add_usage(&mut self, state: &State, now: ShardTime, bucket: BucketId, units: u64) {
-        if let Some((granted, usage)) = self.limits.load(state, bucket.limit)
-            && units > 0
-            && usage.charge_debt(granted, bucket.key, units, None, now)
-        {
-            self.pending.queue_debt(bucket);
+    pub(super) fn add_usage(
+        &mut self,
+        state: &State,
+        now: ShardTime,
+        (bucket, entitlement): (BucketId, Entitlement),
+        units: u64,
+    ) {
+        if let Some(algorithm) = state.algorithm(bucket.limit) {
+            self.add_debt(state, now, (bucket, &algorithm), entitlement, units);
         }
     }
 

@@ -13,14 +13,30 @@ use super::decision_context::{AcquireOrigin, DecisionContext, DecisionMode};
 use super::inline_limits::Prepared;
 use super::limit_usage::LimitUsage;
 use super::lost_allowances::Lost;
+use super::own_windows::OwnWindow;
 use super::{Leader, token_buckets};
-use crate::window::WindowRule;
 use crate::{AcquireInput, Algorithm, Calendar, Charge, Consistency, Decision, Planted, Refusal, ShardTime, State};
 
 impl Leader {
     /// Decides one request at `now`, and charges it if `mode` takes units. Usage beyond the committed grants goes into
     /// the next [`Leader::proposal`].
+    #[inline]
     pub fn charge(
+        &mut self,
+        mode: DecisionMode,
+        state: &State,
+        now: ShardTime,
+        input: &AcquireInput,
+        origin: AcquireOrigin,
+    ) -> Charge {
+        match origin.lockout {
+            Some(lockout) => self.charge_unless_blocked((mode, lockout), state, now, input, origin),
+            None => self.charge_bucket(mode, state, now, input, origin),
+        }
+    }
+
+    /// Like [`Leader::charge`], by the bucket's usage alone.
+    pub(super) fn charge_bucket(
         &mut self,
         mode: DecisionMode,
         state: &State,
@@ -42,15 +58,15 @@ impl Leader {
         }
 
         let must_wait_for_change = self.must_wait_for_change(input);
-        let Some((granted, usage)) = self.limits.load(state, input.bucket.limit) else {
-            return Decision::Refused(Refusal::UnknownLimit).into();
-        };
+        let unknown = Decision::Refused(Refusal::UnknownLimit).into();
+        let Some(algorithm) = input.inline.or_else(|| state.algorithm(input.bucket.limit)) else { return unknown };
+        let window = self.own_window(state, now, (input.bucket, &algorithm), origin.entitlement);
+        let Some((granted, usage)) = self.limits.load(state, input.bucket.limit) else { return unknown };
         let usage = read_only_usage.as_mut().unwrap_or(usage);
 
-        // Waiting cannot help a cost that exceeds the capacity.
-        let algorithm = input.inline.unwrap_or(granted.algorithm);
+        // Waiting cannot help a cost that exceeds the capacity of every bucket.
         let capacity = algorithm.capacity();
-        if input.cost > capacity {
+        if input.cost > capacity && origin.entitlement.quota.is_none() {
             return Decision::Refused(Refusal::NeverFits { capacity }).into();
         }
 
@@ -90,13 +106,16 @@ impl Leader {
             is_durable,
         };
 
-        let decision = decide_by_algorithm(&mut context, state, &algorithm, usage);
+        let decision = decide_by_algorithm(&mut context, state, (&algorithm, window), usage);
         let awaits_commit = context.awaits_commit;
         debug_assert!(!mode.takes() || is_valid(&decision, input), "invalid decision {decision:?} for {input:?}");
         let is_under_horizon = input.inline.is_none() && algorithm.pace().is_some() && !terms.is_lossless();
         self.active |= is_under_horizon && decision.spends() || Planted::DenialsAreCommitted.is_made();
         if mode == DecisionMode::Take && needs_sweep(&decision) {
             self.request_sweep(now);
+        }
+        if matches!(decision, Decision::Admitted(_, receipt) if receipt.units > 0) {
+            self.open_month(now, input.bucket, window);
         }
 
         Charge { decision, awaits_commit }
@@ -126,7 +145,7 @@ fn is_valid(decision: &Decision, input: &AcquireInput) -> bool {
 fn decide_by_algorithm(
     context: &mut DecisionContext<'_>,
     state: &State,
-    algorithm: &Algorithm,
+    (algorithm, window): (&Algorithm, Option<OwnWindow>),
     usage: &mut LimitUsage,
 ) -> Decision {
     // The leader and the state use the same algorithm, except while a change is being applied.
@@ -142,16 +161,11 @@ fn decide_by_algorithm(
             };
             context.decide_paced(*pace, passing, arrivals, refunds)
         }
-        (Algorithm::SlidingWindow(quota), LimitUsage::Windowed(_, usages)) => {
-            context.decide_window(WindowRule::Sliding(*quota), usages)
-        }
+        (_, LimitUsage::Windowed(_, usages)) if let Some(window) = window => context.decide_window(window.rule, usages),
         (
             &Algorithm::FixedWindow(quota, Some(Calendar { expiry: Some(expiry), .. })),
             LimitUsage::Windowed(_, usages),
         ) => context.decide_counter(Counter { quota, expiry }, usages, state.has_deposed(context.now)),
-        (Algorithm::FixedWindow(quota, calendar), LimitUsage::Windowed(_, usages)) => {
-            context.decide_window(WindowRule::Fixed(*quota, *calendar), usages)
-        }
         (Algorithm::Concurrency { permits, ttl_ns }, LimitUsage::Permits) => context.decide_permit(*permits, *ttl_ns),
         _ => Decision::Refused(Refusal::UnknownLimit),
     }

@@ -13,7 +13,8 @@ use crate::planted::Planted;
 use crate::state::{GrantKind, LimitState};
 use crate::window::SliceGrant;
 use crate::{
-    AcquireInput, BucketId, BucketStatus, Consistency, Decision, Key, Limit, Receipt, ShardTime, SpentAt, TenantId,
+    AcquireInput, BucketId, BucketStatus, Consistency, Decision, Entitlement, Key, Limit, Lockout, Receipt, ShardTime,
+    SpentAt, TenantId,
 };
 
 /// Optional facts about a request, beside its [`AcquireInput`].
@@ -25,13 +26,18 @@ pub struct AcquireOrigin {
     pub tenant: Option<TenantId>,
     /// The terms of an inline limit. The leader knows those of the configured ones.
     pub terms: CrashTerms,
+    /// What the request's labels select for a window.
+    pub entitlement: Entitlement,
+    /// The lockout of the limit. Without one, the request ignores blocks.
+    pub lockout: Option<Lockout>,
 }
 
 impl AcquireOrigin {
     /// Returns the facts about a request for a limit, which is inline if it has a `base` key.
     #[inline]
-    pub fn new(limit: &Limit, base: Option<Key>, tenant: Option<TenantId>) -> Self {
-        Self { base, tenant, terms: base.map(|_| CrashTerms::of(limit)).unwrap_or_default() }
+    pub fn new(limit: &Limit, base: Option<Key>, tenant: Option<TenantId>, entitlement: Entitlement) -> Self {
+        let terms = base.map(|_| CrashTerms::of(limit)).unwrap_or_default();
+        Self { base, tenant, terms, entitlement, lockout: limit.lockout }
     }
 
     /// Returns whether an inline limit's allowance is for this request. One with its own `max_loss` shares the table, but
@@ -183,6 +189,7 @@ impl DecisionContext<'_> {
         self.note_load();
         let request = self.pending.request(self.input.bucket);
         (request.cost, request.max_loss) = (request.cost.max(self.input.cost), self.origin.terms.max_loss);
+        request.quota = self.origin.entitlement.quota;
     }
 
     /// Counts a new bucket against the memory cap.

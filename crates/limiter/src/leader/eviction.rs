@@ -9,7 +9,7 @@
 use super::Leader;
 use super::limit_usage::LimitUsage;
 use super::memory_cap::MemoryUsage;
-use crate::state::{GrantKind, share_of};
+use crate::state::{GrantKind, MarkTable, share_of};
 use crate::{BucketId, LimitId, ShardTime, State};
 
 /// With more limits in use, a rotation through them takes too long to evict their buckets.
@@ -124,7 +124,8 @@ impl Leader {
     fn count(&mut self, state: &State) {
         let memory_cap = &self.options.budget;
         let settlement_bytes = memory_cap.settlement_bytes(state.settlements());
-        let mut memory_usage = MemoryUsage { buckets: 0, bucket_bytes: self.heap_bytes, settlement_bytes };
+        let bucket_bytes = self.heap_bytes + memory_cap.replicated(state.marks().len() * MarkTable::BYTES_PER_MARK);
+        let mut memory_usage = MemoryUsage { buckets: 0, bucket_bytes, settlement_bytes };
 
         let mut add = |kind, buckets: usize| {
             memory_usage = memory_usage.with_buckets(buckets as u64, memory_cap.bucket_bytes(kind));

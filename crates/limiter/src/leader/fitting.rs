@@ -55,7 +55,7 @@ impl<'a> Fitting<'a> {
                 used.prune(self.now);
                 match rule {
                     WindowRule::Counter(quota, expiry) => self.fit_counter(Counter { quota, expiry }, used),
-                    WindowRule::Sliding(_) | WindowRule::Fixed(..) => self.fit_slices(rule, used),
+                    WindowRule::Sliding(_) | WindowRule::Fixed(..) | WindowRule::Own(..) => self.fit_slices(rule, used),
                 }
             }
             LimitUsage::Permits => false,

@@ -40,8 +40,9 @@ impl Leader {
         let grant = |grants| Command::Grant { leadership, stamp, grants };
         let writes =
             if Planted::HandoverDropsCounters.is_made() { CounterWrites::default() } else { self.counters.propose() };
-        let is_due = !first.is_empty() || !writes.0.is_empty();
-        let mut commands = Vec::from_iter(is_due.then(|| Command::carrying(leadership, stamp, first, writes)));
+        let marks = self.marks.propose();
+        let is_due = !first.is_empty() || !writes.0.is_empty() || !marks.0.is_empty();
+        let mut commands = Vec::from_iter(is_due.then(|| Command::carrying(leadership, stamp, first, writes, marks)));
 
         // The successor needs the refunds and resets that only this leader knows.
         let handover_data = self.handover_data(state, stamp.at).parts(chunk_size).into_iter();

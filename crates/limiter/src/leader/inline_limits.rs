@@ -174,7 +174,8 @@ impl Leader {
         let was_window = state.algorithm(from.limit).is_some_and(|old| old.pace().is_none());
         if let Some(pace) = algorithm.pace().filter(|_| was_window && origin.shares_allowance()) {
             let refilled = refilled_at(&self.lost.of_bucket(state, bucket, &algorithm, now), pace);
-            self.add_usage(state, now, bucket, pace.units_rounded_up(pace.ticks(refilled.max(now)) - pace.ticks(now)));
+            let units = pace.units_rounded_up(pace.ticks(refilled.max(now)) - pace.ticks(now));
+            self.add_usage(state, now, (bucket, origin.entitlement), units);
         }
         Prepared::Ready
     }

@@ -63,7 +63,11 @@ impl LimitUsage {
                     return Self::new(limit);
                 };
 
-                Self::Windowed(new, if old.has_same_slices(rule) { usages } else { usages.rehomed(rule, change.at) })
+                let is_same = old.has_same_slices(rule);
+                Self::Windowed(
+                    new,
+                    if is_same { usages.shifted(old.shift_ns(rule)) } else { usages.rehomed(rule, change.at) },
+                )
             }
             (Self::Paced(..) | Self::Windowed(..), None) | (Self::Permits, _) => Self::new(limit),
         }
@@ -148,13 +152,13 @@ impl LimitUsage {
 
     /// Charges units even beyond the capacity. Returns `false` if the algorithm does not support debt.
     ///
-    /// A counter's units expire by `inline`, the limit that admitted them, whichever table holds the bucket.
+    /// A window's units expire by the bucket's `own` rule, if it has one.
     pub(super) fn charge_debt(
         &mut self,
         granted: &LimitState,
         key: Key,
         units: u64,
-        inline: Option<Algorithm>,
+        own: Option<WindowRule>,
         now: ShardTime,
     ) -> bool {
         debug_assert!(units > 0, "debt must be positive");
@@ -168,8 +172,7 @@ impl LimitUsage {
                 true
             }
             Self::Windowed(algorithm, usages) => {
-                let algorithm = inline.filter(Algorithm::is_counter).unwrap_or(*algorithm);
-                let Some(rule) = WindowRule::of(&algorithm) else { return false };
+                let Some(rule) = own.or(WindowRule::of(algorithm)) else { return false };
                 usages.expand(rule, key, granted.slices(key)).spend(rule, units, now);
                 true
             }

@@ -81,6 +81,8 @@ pub(super) struct GrantRequest {
     pub(super) cost: u64,
     /// The `max_loss` of that request's limit.
     pub(super) max_loss: Option<u64>,
+    /// That request's quota, if it has its own.
+    pub(super) quota: Option<u64>,
     /// True if the window's next slice needs a grant too.
     pub(super) next_slice: bool,
     /// True if a settlement overdrew the bucket or refunded a durable receipt. Its log entry must carry the usage.

@@ -2,7 +2,7 @@
 //!
 //! # Invariants
 //!
-//! - An entry carries all charges, debts, allowance usage and writes to counters from before its proposal.
+//! - An entry carries all charges, debts, allowance usage, marks and writes to counters from before its proposal.
 //! - A grant that is being lowered counts as the lower one from its proposal on.
 //! - Only a response that waits starts an entry between two beats, or a change that is as urgent.
 //! - No grants are proposed while a limit change is in flight.
@@ -44,8 +44,8 @@ impl Leader {
         // Usage within the horizon needs no ceiling.
         let covered = state.horizon().max(horizon.unwrap_or(ShardTime::MIN));
         // An entry is needed even if the charged units have refilled: it shows that no other leader has spent them.
-        let is_awaited =
-            std::mem::take(&mut self.is_stamp_due) || self.pending.has_charges() || self.has_counter_waiting();
+        let has_writes = self.has_counter_waiting() || self.marks.has_queued();
+        let is_awaited = std::mem::take(&mut self.is_stamp_due) || self.pending.has_charges() || has_writes;
         let mut grants = self.pending.take();
         grants.horizon = horizon;
         self.plan_allowances(state, stamp.at);
@@ -63,7 +63,7 @@ impl Leader {
             self.sweeps.last_granted = stamp.at;
         }
         self.inline_limits.note_proposal(&grants);
-        Some(Command::carrying(self.leadership, stamp, grants, self.counters.propose()))
+        Some(Command::carrying(self.leadership, stamp, grants, self.counters.propose(), self.marks.propose()))
     }
 
     /// Sizes the allowances for the next entry, and lowers the advances that a new one replaces.
@@ -131,6 +131,7 @@ impl Leader {
         let now = state.stamp().map_or(ShardTime::MIN, |stamp| stamp.at);
         self.allowances.committed();
         self.counters.committed();
+        self.marks.committed();
         self.inline_limits.note_proposal(&Grants::default());
         let Committed { released, evictable } = self.pending.grants_committed();
         if self.limit_change.is_none() {
@@ -145,6 +146,7 @@ impl Leader {
         self.is_stamp_due
             || self.pending.is_urgent()
             || self.has_counter_waiting()
+            || self.marks.has_queued()
             || !self.allowances.is_permitted && self.allowances.is_closing_due()
     }
 

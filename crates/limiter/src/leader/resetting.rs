@@ -10,9 +10,10 @@ impl Leader {
     /// Resets a bucket to full when the next proposal commits. Until then, exact requests for the bucket wait.
     ///
     /// Do not call this while a deposed leader may still spend its grants ([`State::has_deposed`]), or those units
-    /// could be spent twice. A reset frees all of the bucket's permits, including those still in use.
+    /// could be spent twice. A reset frees all of the bucket's permits, including those still in use, and lifts its block.
     pub fn reset(&mut self, state: &State, bucket: BucketId, now: ShardTime) {
         debug_assert!(!state.has_deposed(now), "a deposed leader may still spend from {bucket:?}");
+        self.unblock(state, bucket, now);
         if bucket.limit.is_inline() {
             return self.reset_inline(state, bucket, now);
         }

@@ -11,8 +11,10 @@ use super::limit_change::LimitChange;
 use super::receipt_ends::converted;
 use super::reset_records::has_survived;
 use super::withheld_refunds::Freed;
+use crate::window::WindowRule;
 use crate::{
-    Algorithm, BucketId, LimitId, Planted, Receipt, SettleError, Settled, Settlement, ShardTime, SpentAt, State,
+    Algorithm, BucketId, Entitlement, LimitId, Planted, Receipt, SettleError, Settled, Settlement, ShardTime, SpentAt,
+    State,
 };
 
 impl Leader {
@@ -77,23 +79,35 @@ impl Leader {
     /// Charges units that were already used, even beyond the capacity. Returns the number charged.
     fn charge_debt(&mut self, state: &State, now: ShardTime, settlement: &Settlement, units: u64) -> u64 {
         let bucket = self.locate_or_insert(state, now, settlement.receipt.bucket);
-        let Some((granted, usage)) = self.limits.load(state, bucket.limit) else {
-            return 0;
-        };
-
-        if let Algorithm::Concurrency { ttl_ns, .. } = settlement.inline.unwrap_or(granted.algorithm) {
+        let Some(algorithm) = state.algorithm(bucket.limit) else { return 0 };
+        if let Algorithm::Concurrency { ttl_ns, .. } = settlement.inline.unwrap_or(algorithm) {
             // Permits issued without this Raft group count like any others, even beyond the capacity.
             self.pending.queue_permit(bucket, units, now.plus(ttl_ns), 0);
             return units;
         }
 
+        // A counter's units expire by the limit that admitted them, whichever table holds the bucket.
+        let algorithm = settlement.inline.filter(Algorithm::is_counter).unwrap_or(algorithm);
         let at = LimitChange::adjusted_at(self.limit_change.as_ref(), bucket.limit, now);
-        if !usage.charge_debt(granted, bucket.key, units, settlement.inline, at) {
-            return 0;
-        }
+        self.add_debt(state, at, (bucket, &algorithm), Entitlement::default(), units).unwrap_or(0)
+    }
 
+    /// Adds units to a bucket's usage, even beyond its capacity. Returns them, or `None` if nothing has changed.
+    pub(super) fn add_debt(
+        &mut self,
+        state: &State,
+        now: ShardTime,
+        (bucket, algorithm): (BucketId, &Algorithm),
+        entitlement: Entitlement,
+        units: u64,
+    ) -> Option<u64> {
+        let window = self.own_window(state, now, (bucket, algorithm), entitlement);
+        let rule = window.map(|window| window.rule).or(WindowRule::of(algorithm));
+        let (granted, usage) = self.limits.load(state, bucket.limit)?;
+        (units > 0 && usage.charge_debt(granted, bucket.key, units, rule, now)).then_some(())?;
+        self.open_month(now, bucket, window);
         self.pending.queue_debt(bucket);
-        units
+        Some(units)
     }
 
     /// Refunds up to `units` of a receipt, excluding units that have already refilled. Returns the number refunded.

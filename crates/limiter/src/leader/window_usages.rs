@@ -127,6 +127,14 @@ impl WindowUsages {
         rehomed
     }
 
+    /// Moves the ends of the buckets' own months by `shift_ns`.
+    pub(super) fn shifted(mut self, shift_ns: i64) -> Self {
+        if shift_ns != 0 {
+            self.full.iter_mut().for_each(|(_, used)| used.shift(shift_ns));
+        }
+        self
+    }
+
     /// Converts the usage of paced buckets.
     pub(super) fn of_arrivals(arrivals: &Arrivals, rule: WindowRule, conversion: Conversion) -> Self {
         let mut full = Table::sized_for(arrivals.iter().map(|(key, _)| key));

@@ -38,8 +38,13 @@ impl DecisionContext<'_> {
         let to_fit = self.units_to_fit();
         let wait_ns =
             self.with_losses(rule, used).wait_ns(rule, to_fit.saturating_add(ahead), now).max(i64::from(ahead > 0));
-        if wait_ns > 0 || to_fit > rule.quota().units() {
-            return Decision::Denied(self.window_status(rule, used, wait_ns.max(1)));
+        if to_fit > rule.quota().units() {
+            // Only another entitlement can help, so the caller should not return before the next window.
+            let next_ns = rule.counts_until(now, rule.slice(now).end).since(now);
+            return Decision::Denied(self.window_status(rule, used, next_ns.max(wait_ns).max(1)));
+        }
+        if wait_ns > 0 {
+            return Decision::Denied(self.window_status(rule, used, wait_ns));
         }
 
         if self.only_reads() {
@@ -167,7 +172,7 @@ pub(super) fn changed_slices(
     &Fitting { advance, request, now, .. }: &Fitting<'_>,
 ) -> Vec<SliceGrant> {
     let present = rule.slice(now);
-    let free = rule.quota().units().saturating_sub(used.units());
+    let free = request.and_then(|request| request.quota).unwrap_or(rule.quota().units()).saturating_sub(used.units());
 
     // A crash loses the unspent units of both the current and the next slice, so they share the advance.
     let has_next = request.is_some_and(|request| request.next_slice) || units_granted(granted, present.end) > 0;
@@ -176,7 +181,7 @@ pub(super) fn changed_slices(
     let mut changes = exact_slices(rule, used, granted);
     for (Slice { start, end }, ahead) in [(present, advance - early), (rule.slice(present.end), early)] {
         let more = ahead.min(free);
-        if more == 0 && start != present.start {
+        if more == 0 {
             break;
         }
         changes.retain(|other| other.start != start);

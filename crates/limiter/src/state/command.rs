@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::counter_table::CounterWrites;
+use super::marks::MarkWrites;
 use crate::permits::Permit;
 use crate::refunds::RefundHistory;
 use crate::window::{Slice, SliceGrant};
@@ -93,12 +94,33 @@ pub enum Command {
         /// Ceilings under the old pace, for the buckets whose usage only the horizon covers. A window has no horizon.
         ceilings: Vec<(BucketId, ShardTime)>,
     },
+    /// A [`Command::Count`] that also changes marks.
+    Mark {
+        /// The proposing leadership. The command is ignored if it has ended.
+        leadership: u64,
+        /// When it was proposed.
+        stamp: Stamp,
+        /// The grants.
+        grants: Grants,
+        /// The counters' new values.
+        writes: CounterWrites,
+        /// The new marks.
+        marks: MarkWrites,
+    },
 }
 
 impl Command {
-    /// Returns the command that carries grants and writes.
-    pub(crate) fn carrying(leadership: u64, stamp: Stamp, grants: Grants, writes: CounterWrites) -> Self {
-        if writes.0.is_empty() {
+    /// Returns the command that carries grants, writes and marks.
+    pub(crate) fn carrying(
+        leadership: u64,
+        stamp: Stamp,
+        grants: Grants,
+        writes: CounterWrites,
+        marks: MarkWrites,
+    ) -> Self {
+        if !marks.0.is_empty() {
+            Self::Mark { leadership, stamp, grants, writes, marks }
+        } else if writes.0.is_empty() {
             Self::Grant { leadership, stamp, grants }
         } else {
             Self::Count { leadership, stamp, grants, writes }
@@ -119,7 +141,9 @@ impl fmt::Display for Command {
             }
             Self::Convert { shapes, .. } => write!(formatter, "{} limits converted", shapes.len()),
             Self::HandOver { .. } => formatter.write_str("handover"),
-            Self::Grant { stamp, grants, .. } | Self::Count { stamp, grants, .. } => {
+            Self::Grant { stamp, grants, .. }
+            | Self::Count { stamp, grants, .. }
+            | Self::Mark { stamp, grants, .. } => {
                 // Omit the empty categories.
                 formatter.write_str("grants:")?;
                 if let Some(horizon) = grants.horizon {
@@ -137,7 +161,15 @@ impl fmt::Display for Command {
                     ("resets", grants.reset.len()),
                     ("refunds handed over", grants.handed.refunds.len()),
                     ("resets handed over", grants.handed.resets.len()),
-                    ("counters", if let Self::Count { writes, .. } = self { writes.0.len() } else { 0 }),
+                    (
+                        "counters",
+                        if let Self::Count { writes, .. } | Self::Mark { writes, .. } = self {
+                            writes.0.len()
+                        } else {
+                            0
+                        },
+                    ),
+                    ("marks", if let Self::Mark { marks, .. } = self { marks.0.len() } else { 0 }),
                 ];
 
                 let mut counted = counted.iter().filter(|(_, count)| *count > 0);

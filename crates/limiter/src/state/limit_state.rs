@@ -371,6 +371,11 @@ impl LimitState {
         };
 
         if old.has_same_slices(new) {
+            let shift_ns = old.shift_ns(new);
+            if shift_ns != 0 {
+                let grants = table.iter_mut().flat_map(|(_, slices)| slices.iter_mut());
+                grants.for_each(|grant| grant.end = grant.end.plus(shift_ns));
+            }
             return;
         }
 

@@ -1,8 +1,8 @@
 //! What a crash costs a quota and a throttle with default settings, configured or inline.
 
 use tollgate_limiter::{
-    AcquireInput, AcquireOrigin, Algorithm, BucketId, Decision, DecisionMode, Expiry, GroupLoad, Key, Limit, LimitId,
-    LimitName, Limits, Pace, Quota, Receipt, Settlement, SettlementId,
+    AcquireInput, AcquireOrigin, Algorithm, BucketId, Decision, DecisionMode, Entitlement, Expiry, GroupLoad, Key,
+    Limit, LimitId, LimitName, Limits, Pace, Quota, Receipt, Settlement, SettlementId,
 };
 
 use crate::shard::{Shard, at, one_unit};
@@ -68,7 +68,12 @@ impl Site {
 
         let inline = self.is_inline.then_some(self.limit.algorithm);
         let input = AcquireInput { bucket, cost, inline, ..one_unit(bucket.key) };
-        let origin = AcquireOrigin::new(&self.limit, inline.map(|_| Key::from_bits(u128::MAX / 2)), None);
+        let origin = AcquireOrigin::new(
+            &self.limit,
+            inline.map(|_| Key::from_bits(u128::MAX / 2)),
+            None,
+            Entitlement::default(),
+        );
         loop {
             let charge =
                 self.shard.leader.charge(DecisionMode::Take, &self.shard.state, self.shard.now, &input, origin);

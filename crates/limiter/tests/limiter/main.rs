@@ -16,6 +16,7 @@ mod history;
 mod idle_sweeps;
 mod in_flight;
 mod inline_limits;
+mod marks;
 mod memory;
 mod models;
 mod plain_counters;

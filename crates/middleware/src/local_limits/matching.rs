@@ -41,7 +41,7 @@ impl Bucket {
         let listed = || {
             let (id, limit) = limits.get(&state.name)?;
             let bucket = BucketId::new(id, limit.key_with_id(id, &request.prefix, |name| label(request, name)));
-            Some(Matched { bucket, limit: Arc::clone(limit), cost: request.cost })
+            Some(Matched::new(bucket, Arc::clone(limit), request.cost, |name| label(request, name)))
         };
         let inline = |name: &str| {
             let is_named = |limit: &&LimitDocument| limit.name == name || (limit.name.is_empty() && name == "limit");
@@ -87,7 +87,7 @@ pub(super) fn inline_limit(request: &AcquireRequest<'_>, document: &LimitDocumen
     let values = [identity(document)?.into(), endpoint].into_iter().chain(labels.flatten());
     let key = Key::of_bucket(&request.prefix, &limit.name, values.map(Some));
     let bucket = BucketId::new(LimitId::inline(&limit.algorithm), key);
-    Some(Matched { bucket, limit: Arc::new(limit), cost: request.cost })
+    Some(Matched::new(bucket, Arc::new(limit), request.cost, |_| None))
 }
 
 /// Every field of an inline limit except rate, burst and `max_loss`, however its period is written.

@@ -60,6 +60,7 @@ documented! {
         get "/v1/buckets/{limit}" => buckets::get,
         delete "/v1/buckets/{limit}" => buckets::reset,
         patch "/v1/buckets/{limit}" => corrections::correct,
+        post "/v1/buckets/{limit}/credits" => corrections::grant_credits,
         post "/v1/buckets/{limit}/reconcile" => corrections::reconcile,
         get "/v1/cluster" => cluster::get,
         post "/v1/cluster/nodes" => cluster::add,

@@ -9,7 +9,7 @@ use tollgate_api::DEFAULT_PREFIX;
 use tollgate_limiter::{
     BucketId, Budget, ClockReading, Costs, LeaderOptions, Limit, Limits, Matched, Receipt, Refusal, ShardId, ShardTime,
 };
-use tollgate_shard::{Outcome, StandaloneAcquire, StandaloneShard};
+use tollgate_shard::{Outcome, StandaloneShard};
 
 use super::logged_request::LoggedRequest;
 
@@ -157,12 +157,8 @@ impl Replayer {
             by_shard.entry(asked.matched.bucket.key.shard(self.shard_count)).or_default().push(asked);
         }
         for (shard, asks) in by_shard {
-            let requests = asks.iter().map(|asked| StandaloneAcquire {
-                bucket: asked.matched.bucket,
-                cost: asked.matched.cost,
-                inline: None,
-            });
-            let answers = self.shards[shard as usize].acquire(&self.limits, clocks(self.now), requests);
+            let matches = asks.iter().map(|asked| &asked.matched);
+            let answers = self.shards[shard as usize].acquire_matched(&self.limits, clocks(self.now), matches);
             asks.into_iter().zip(answers).for_each(|(asked, answer)| asked.outcome = Some(answer.outcome));
         }
     }

@@ -11,8 +11,7 @@ use tollgate_node::{InlineLimit, Request, ReserveOptions};
 
 use crate::{ApiService, NotDecided, Permissions, to_decide};
 
-const SAME_BUCKET: &str =
-    "differs from another inline limit of this request only in rate, burst or `max_loss`: give each a `name`";
+const SAME_BUCKET: &str = "differs from another inline limit of this request only in rate, burst, `max_loss` or `lockout`: give each a `name`";
 
 const NOTHING_TO_RESET: &str = "is missing: to reset a configured limit, use `DELETE /v1/buckets/{limit}`";
 
@@ -86,8 +85,11 @@ impl ApiService {
             return convert(permissions, request, permille);
         }
 
-        if let Some(index) = request.inline_limits().position(|limit| limit.max_loss.is_some()) {
-            return Err(FieldError::new("max_loss", NEEDS_UPGRADE).within(request.inline_field(index)));
+        for (index, limit) in request.inline_limits().enumerate() {
+            let has_lockout = !limit.lockouts().is_empty();
+            if let Some(field) = limit.max_loss.map(|_| "max_loss").or(has_lockout.then_some("lockout")) {
+                return Err(FieldError::new(field, NEEDS_UPGRADE).within(request.inline_field(index)));
+            }
         }
 
         // The nodes of the previous release have another default, and cannot carry usage over to a window.

@@ -136,8 +136,7 @@ impl BudgetSettlement {
             let Some(limit) = node.limits().with_id(refund.bucket.limit).cloned() else { continue };
 
             // A reset may have emptied the bucket.
-            let status =
-                node.router().peek(Matched { bucket: refund.bucket, limit: Arc::clone(&limit), cost: 0 }).await;
+            let status = node.router().peek(Matched::new(refund.bucket, Arc::clone(&limit), 0, |_| None)).await;
             let used = status.ok().flatten().map_or(u64::MAX, |status| status.limit.saturating_sub(status.remaining));
             let kept = refund.unused.min(used.saturating_sub(refund.actual));
             let (cost_micros, input, output) = match limit.unit.as_str() {

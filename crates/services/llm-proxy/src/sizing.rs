@@ -49,7 +49,9 @@ impl Sizing<'_> {
 
     /// Shrinks the worst case to fit in the budgets when they are full, or else rejects the call.
     pub(crate) async fn fit_capacities(&mut self, budgets: &[Matched]) -> Result<(), Failed> {
-        let open = || budgets.iter().map(|budget| &budget.limit).filter(|limit| !limit.is_ban);
+        // A plan's budget has no fixed capacity, so it denies a call that is too large.
+        let open =
+            || budgets.iter().map(|budget| &budget.limit).filter(|limit| !limit.is_ban && limit.rate_by.is_none());
         let capacities: Room<'_> = open().map(|limit| (limit.unit.as_str(), limit.full_capacity())).collect();
         self.fit(&capacities, MIN_OUTPUT_CAP).await;
         let Some(limit) = open().find(|limit| self.worst.of(limit.unit.as_str()) > limit.full_capacity()) else {

@@ -160,7 +160,7 @@ mod tests {
     fn waits(buckets: &InlineBuckets, prefix: &str, endpoint: usize, now: Instant) -> bool {
         let algorithm = Algorithm::SlidingWindow(Quota::new(5, 1_000_000_000).expect("a valid quota"));
         let limit = Arc::new(Limit::new(LimitName::inline(), algorithm));
-        let matched = Matched { bucket: BucketId::default(), limit, cost: 1 };
+        let matched = Matched::new(BucketId::default(), limit, 1, |_| None);
         buckets.follow(Subject::new(prefix, &endpoint.to_string()), matched, now).is_some()
     }
 

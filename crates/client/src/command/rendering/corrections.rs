@@ -1,6 +1,6 @@
-//! Renders the results of `buckets set`, `adjust` and `reconcile`.
+//! Renders the results of `buckets set`, `adjust`, `grant` and `reconcile`.
 
-use tollgate_api::{CorrectionAnswer, ReconcileAnswer};
+use tollgate_api::{BucketAnswer, CorrectionAnswer, CreditsAnswer, ReconcileAnswer};
 use tollgate_text::dollars;
 
 use super::Rendered;
@@ -11,15 +11,32 @@ use crate::reply::Reply;
 const DOUBT: &str = "cannot tell whether the bucket still holds lost reservations: compare it with your provider's \
                      bill, and free any excess with `tollgate buckets adjust LIMIT -UNITS`";
 
-pub(super) fn corrected(reply: &Reply) -> Result<Rendered, Error> {
+/// `to_free` is the number of units that the command has asked to free.
+pub(super) fn corrected(reply: &Reply, to_free: u64) -> Result<Rendered, Error> {
     let CorrectionAnswer { freed, charged, bucket } = reply.answer()?;
     let effect = match (freed, charged) {
+        (freed, _) if freed < to_free => {
+            format!(
+                "freed only {freed} of {to_free}, because no more was used (to raise the capacity, run `tollgate buckets grant`)"
+            )
+        }
         (0, 0) => "the usage is unchanged".to_owned(),
         (0, charged) => format!("charged {charged}"),
         (freed, _) => format!("freed {freed}"),
     };
+    Ok(with_rest(&effect, bucket))
+}
+
+pub(super) fn granted(reply: &Reply) -> Result<Rendered, Error> {
+    let CreditsAnswer { granted, bucket } = reply.answer()?;
+    let effect =
+        if granted == 0 { "this ID has already granted its credits".to_owned() } else { format!("granted {granted}") };
+    Ok(with_rest(&effect, bucket))
+}
+
+fn with_rest(effect: &str, bucket: Option<BucketAnswer>) -> Rendered {
     let left = bucket.map(|bucket| format!("; {} of {} left", bucket.remaining, bucket.limit)).unwrap_or_default();
-    Ok((format!("{effect}{left}\n"), Verdict::Yes))
+    (format!("{effect}{left}\n"), Verdict::Yes)
 }
 
 pub(super) fn reconciled(reply: &Reply, is_dry_run: bool) -> Result<Rendered, Error> {

@@ -55,17 +55,20 @@ fn rate(limit: &LimitDocument) -> String {
     }
 }
 
-/// Names `except` and `replaces`, if the limit has them.
-fn relations(limit: &LimitDocument) -> [Option<String>; 2] {
+/// Names the fields by which the limit treats some requests differently.
+fn relations(limit: &LimitDocument) -> [Option<String>; 5] {
     let exceptions: Vec<_> = limit.exceptions().iter().map(pairs).collect();
     let except = (!exceptions.is_empty()).then(|| format!("except {}", exceptions.join(" or ")));
     let replaces = (!limit.replaced().is_empty()).then(|| format!("replaces {}", limit.replaced().join(" ")));
-    [except, replaces]
+    let rate_by = limit.rate_by.as_ref().map(|by| format!("rate by {}", by.label));
+    let anchor = limit.anchor.as_ref().map(|label| format!("months from {label}"));
+    let durations: Vec<_> = limit.lockouts().iter().map(ToString::to_string).collect();
+    let lockout = (!durations.is_empty()).then(|| format!("lockout {}", durations.join(" ")));
+    [except, replaces, rate_by, anchor, lockout]
 }
 
 /// Settings that differ from the defaults.
 fn notes(limit: &LimitDocument) -> Vec<String> {
-    let [except, replaces] = relations(limit);
     let prefix = limit.prefix.as_ref().map(|prefix| format!("prefix {prefix}"));
     let unit = limit.unit.as_ref().map(|unit| format!("counts {unit}"));
     let on_unavailable = match limit.on_unavailable.unwrap_or_default() {
@@ -84,8 +87,9 @@ fn notes(limit: &LimitDocument) -> Vec<String> {
         limit.calendar.as_ref().map(|_| "calendar"),
         on_unavailable,
     ];
-    [except, replaces, prefix, unit]
+    relations(limit)
         .into_iter()
+        .chain([prefix, unit])
         .flatten()
         .chain(flags.into_iter().flatten().map(str::to_owned))
         .collect()
@@ -107,7 +111,7 @@ pub(crate) fn allowance(limit: &LimitDocument) -> String {
         limit.per.filter(|_| limit.requests_per_minute.is_none()).map_or("1m".to_owned(), |per| per.to_string());
     let burst = limit.burst_limit.unwrap_or(units);
     let text = match limit.effective_algorithm() {
-        _ if units == 0 => "denies every request that it matches".to_owned(),
+        _ if units == 0 && limit.rate_by.is_none() => "denies every request that it matches".to_owned(),
         Algorithm::TokenBucket => format!("allows {units}{unit} per {period} {sharing}, in bursts of up to {burst}"),
         Algorithm::LeakyBucket => {
             format!("allows {units}{unit} per {period} {sharing}, evenly spaced, with a queue of {burst}")

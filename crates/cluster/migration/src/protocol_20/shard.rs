@@ -5,8 +5,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use tollgate_counters::Reply;
 use tollgate_limiter::{
-    AcquireOrigin as LiveOrigin, BucketId, BucketStatus, Correction, Credit, Key, Receipt, Settled, Settlement,
-    ShardId, ShardTime, TenantId,
+    AcquireOrigin as LiveOrigin, BucketId, BucketStatus, Correction, Credit, Entitlement, Key, Receipt, Settled,
+    Settlement, ShardId, ShardTime, TenantId,
 };
 use tollgate_peers::messaging::wire::{
     ForwardedRequest as LiveForwardedRequest, ForwardedResponse as LiveForwardedResponse, PeerBatch as LivePeerBatch,
@@ -76,7 +76,6 @@ frozen_enum! {
     same {
         Departed(bucket, requester), StillWaits(bucket), Refund(receipt), Release(hold), Confirm(hold),
         Settle(settlement), Return(receipt, hold), Reset(bucket, id), Renew(receipt, ttl_ns), Credit(credit),
-        Correct(bucket, id, correction),
     }
     up {
         Request::Acquire(acquire) => ShardRequest::Acquire(acquire, LiveOrigin::default(), None),
@@ -84,6 +83,7 @@ frozen_enum! {
         Request::Queue(acquire, origin, seniority) => ShardRequest::Acquire(acquire, origin.up()?, Some(seniority)),
         Request::Check(acquire, origin) => ShardRequest::Check(acquire, origin.up()?),
         Request::AcquireAll(parts) => ShardRequest::AcquireAll(parts.up()?),
+        Request::Correct(bucket, id, correction) => ShardRequest::Correct(bucket, id, correction, Entitlement::default()),
         Request::Count(step) => ShardRequest::Count(Arc::new(step.up()?)),
         Request::AcquirePart(..) | Request::Keep(_) | Request::Cancel(..) => return None,
     }
@@ -92,6 +92,8 @@ frozen_enum! {
         ShardRequest::Acquire(acquire, origin, Some(seniority)) => Request::Queue(acquire, Frozen::down(origin)?, seniority),
         ShardRequest::Check(acquire, origin) => Request::Check(acquire, Frozen::down(origin)?),
         ShardRequest::AcquireAll(parts) => Request::AcquireAll(Frozen::down(parts)?),
+        ShardRequest::Correct(_, _, Correction::TopUp { .. }, _) => return None,
+        ShardRequest::Correct(bucket, id, correction, _) => Request::Correct(bucket, id, correction),
         ShardRequest::Count(step) => Request::Count(Frozen::down(Arc::unwrap_or_clone(step))?),
     }
 }

@@ -17,7 +17,7 @@ const HIDDEN_KEY: &str = "bucket_key";
 const RESERVED: [&str; 8] = [LIMIT, PREFIX, HIDDEN_KEY, Signal::LABEL, "node", "alertname", "severity", "cluster"];
 const ESCAPE: &str = "label_";
 
-/// Returns the limit's name, the prefix, the values of `by`, the labels that must match a single value, and the
+/// Returns the limit's name, the prefix, the values of `by` and `rate_by`, the labels that must match a single value, and the
 /// `region` of a regional limit.
 pub(super) fn labels_of<'a>(
     id: LimitId,
@@ -45,6 +45,8 @@ pub(super) fn labels_of<'a>(
         }
         labels.insert(name, shown.into_owned());
     }
+    let plan = limit.rate_by.as_ref().filter(|by| !limit.counts_by(&by.label));
+    labels.extend(plan.and_then(|by| Some((escaped(&by.label), label(&by.label)?.to_owned()))));
     labels
 }
 
@@ -57,18 +59,20 @@ pub(super) fn bucket_of(labels: &Labels, limits: &Limits, view: &View) -> Option
     let hidden = labels.get(HIDDEN_KEY).and_then(|key| u128::from_str_radix(key, 16).ok()).map(Key::from_bits);
     let bucket = BucketId::new(id, region.place(hidden.unwrap_or_else(|| limit.key_with_id(id, prefix, label))));
     let current = labels_of(id, limit, region.name(), prefix, label);
-    current.iter().eq(labels.iter().filter(|(name, _)| *name != HIDDEN_KEY)).then(|| Matched {
-        bucket,
-        limit: Arc::clone(limit),
-        cost: 0,
-    })
+    current
+        .iter()
+        .eq(labels.iter().filter(|(name, _)| *name != HIDDEN_KEY))
+        .then(|| Matched::new(bucket, Arc::clone(limit), 0, label))
 }
 
 /// Returns the names of the request labels that a budget's alerts can have.
 pub(crate) fn label_names(limit: &Limit) -> impl Iterator<Item = String> {
     let matched = limit.selectors.iter().map(|selector| escaped(&selector.label));
     let region = limit.is_regional().then(|| Region::LABEL.to_owned());
-    matched.chain(limit.groupings().map(|by| escaped(by.label))).chain(region)
+    matched
+        .chain(limit.groupings().map(|by| escaped(by.label)))
+        .chain(limit.rate_by.iter().map(|by| escaped(&by.label)))
+        .chain(region)
 }
 
 fn escaped(name: &str) -> String {

@@ -59,7 +59,7 @@ use tollgate_router::slices::prefetcher::PrefetchTask;
 use tollgate_router::verdict::{AcquireError, Verdict};
 
 pub use alerts::Alerts;
-pub use buckets::Buckets;
+pub use buckets::{BucketReading, Buckets};
 pub use corrections::{BudgetUsage, CorrectionError};
 pub use definitions::Definitions;
 pub use guard::Guards;

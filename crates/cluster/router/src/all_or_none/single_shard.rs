@@ -18,7 +18,7 @@ impl BucketClient {
         let is_plain = |matched: &Matched| {
             let shard = self.shards.shard(matched.bucket.key);
             *first_shard.get_or_insert(shard) == shard
-                && matched.cost <= matched.limit.algorithm.capacity()
+                && matched.limit.decides(matched.cost)
                 && !self.is_known_to_deny(matched)
         };
         matched.all(is_plain) && self.allows_fast_paths()

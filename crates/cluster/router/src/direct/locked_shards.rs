@@ -82,6 +82,7 @@ impl Acquisition<'_> {
         let shard = shards.get(verdict.shard)?;
         if !self.needs_parts
             && !self.awaits_commit
+            && resolved.limit.lockout.is_none()
             && let Some(status) = shard.admit_warm(mode, resolved.bucket, resolved.cost)
         {
             (verdict.allowed, verdict.status) = (true, status);
@@ -102,7 +103,7 @@ impl Acquisition<'_> {
         let needs_ttl = self.needs_parts || !request.inline.is_empty();
         let ttl_ns = if needs_ttl { *self.ttl_ns.get_or_insert_with(|| ttl_ns(limits, request.reserve)) } else { 0 };
 
-        let origin = AcquireOrigin::new(resolved.limit, resolved.base, request.tenant);
+        let origin = AcquireOrigin::new(resolved.limit, resolved.base, request.tenant, resolved.entitlement);
         let charge = shard.decide(mode, &input(request, resolved, ttl_ns), origin);
         self.awaits_commit |= charge.awaits_commit;
         (verdict.allowed, verdict.status) = match &charge.decision {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tokio::time::Instant;
-use tollgate_limiter::{AcquireOrigin, Matched, TenantId};
+use tollgate_limiter::{AcquireOrigin, Entitlement, Matched, Planted, TenantId};
 use tollgate_peers::span::nanos;
 use tollgate_shard::{Acquire, HoldId, Seniority, ShardRequest, Ticket};
 
@@ -88,7 +88,7 @@ impl AcquireOptions {
     ) -> (Acquire, AcquireOrigin) {
         let Self { hold_wait, is_part, version, ttl_ns, reserve, .. } = *self;
         let usable_ns = reserve.map_or(0, |reserve| nanos(reserve.usable));
-        let (&Matched { bucket, ref limit, cost }, base) = (matched, matched.base_key());
+        let (&Matched { bucket, ref limit, cost, entitlement }, base) = (matched, matched.base_key());
         let (consistency, hold_wait_ns, inline) = (limit.consistency, nanos(hold_wait), base.map(|_| limit.algorithm));
         let acquire = Acquire {
             bucket,
@@ -104,6 +104,7 @@ impl AcquireOptions {
             inline,
             usable_ns,
         };
-        (acquire, AcquireOrigin::new(limit, base, self.tenant))
+        let entitlement = if Planted::PlanNotForwarded.is_made() { Entitlement::default() } else { entitlement };
+        (acquire, AcquireOrigin::new(limit, base, self.tenant, entitlement))
     }
 }

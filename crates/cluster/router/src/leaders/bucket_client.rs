@@ -11,7 +11,7 @@ use tollgate_peers::shard::reply::Overloaded;
 use tollgate_peers::span::{duration, nanos};
 use tollgate_shard::{BucketResult, HOLD_NS, HoldId, Outcome, Ticket};
 
-use crate::denial_cache::{DenialCache, RoundTrip};
+use crate::denial_cache::{Demand, DenialCache, RoundTrip};
 use crate::leaders::acquire_options::{AcquireOptions, Arrival, Take};
 use crate::leaders::limit_result::LimitResult;
 use crate::leaders::permit_claim::PermitClaim;
@@ -52,7 +52,7 @@ impl BucketClient {
         }
 
         // A shadow limit reports its status even if the cost exceeds its capacity.
-        let never_fits = matched.limit.shadow && matched.cost > matched.limit.algorithm.capacity();
+        let never_fits = matched.limit.shadow && !matched.limit.decides(matched.cost);
         let matched = Matched { cost: if never_fits { 0 } else { matched.cost }, ..matched };
 
         // Charge local fallback usage first, or the leader would admit the same remaining units again.
@@ -182,7 +182,7 @@ impl BucketClient {
 
     /// Returns whether the request would be denied without a call to its shard.
     pub(crate) fn is_known_to_deny(&self, matched: &Matched) -> bool {
-        let is_cached = || self.denials.get(matched.bucket, matched.cost, self.send_stamp().mono_ns).is_some();
+        let is_cached = || self.denials.get(matched.bucket, matched, self.send_stamp().mono_ns).is_some();
         matched.limit.is_ban || matched.cost > 0 && !self.shards.is_led_here(matched.bucket.key) && is_cached()
     }
 
@@ -191,7 +191,7 @@ impl BucketClient {
         if self.shards.is_led_here(matched.bucket.key) || !self.shards.lease.is_valid(stamp.mono_ns) {
             return None;
         }
-        let status = self.denials.get(matched.bucket, matched.cost, stamp.mono_ns)?;
+        let status = self.denials.get(matched.bucket, matched, stamp.mono_ns)?;
         self.shards.environment.events.on(Event::DenialRecalled { shard: self.shards.shard(matched.bucket.key) });
         Some(BucketResult::decided(Outcome::Denied(status), ShardTime::MIN))
     }
@@ -205,7 +205,13 @@ impl BucketClient {
         {
             let received_mono_ns = self.shards.environment.clock.mono_ns();
             let round_trip = RoundTrip { sent_mono_ns: stamp.mono_ns, received_mono_ns };
-            self.denials.insert(stamp.epoch, matched.bucket, denied, status, round_trip);
+            self.denials.insert(
+                stamp.epoch,
+                matched.bucket,
+                Demand { cost: denied, ..matched.into() },
+                status,
+                round_trip,
+            );
         }
     }
 
@@ -217,6 +223,8 @@ impl BucketClient {
             Outcome::Denied(status) if matched.limit.is_budget() => Some((0, *status)),
             // A counter's denial reports the exact count, which a smaller cost or a higher bound can change.
             Outcome::Denied(status) if matched.limit.algorithm.is_counter() => Some((0, *status)),
+            // A denial after a block has ended must reach the leader, which starts the next one.
+            Outcome::Denied(status) if matched.limit.lockout.is_some() => Some((0, *status)),
             Outcome::Denied(status) => Some((matched.cost, *status)),
             Outcome::Admitted(status, _) => {
                 // A local replica already knows the remaining units.

@@ -90,7 +90,7 @@ impl LimitResult {
     /// Returns a substitute status for a shadow limit whose bucket was unreachable; `None` if the limit was deleted.
     pub fn placeholder_status(&self) -> Option<BucketStatus> {
         let is_deleted = matches!(self.response.outcome, Outcome::Refused(Refusal::UnknownLimit));
-        let limit = self.matched.limit.algorithm.capacity();
+        let limit = self.matched.capacity();
         let unknown = BucketStatus { limit, remaining: 0, retry_after_ns: 0, reset_after_ns: 0 };
         (self.matched.limit.shadow && !is_deleted).then_some(unknown)
     }

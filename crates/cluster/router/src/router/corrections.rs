@@ -27,7 +27,7 @@ impl Router {
         matched: &'a Matched,
         correction: Correction,
     ) -> BoxFuture<'a, Result<Settled, AcquireError>> {
-        let request = move |id| ShardRequest::Correct(matched.bucket, id, correction);
+        let request = move |id| ShardRequest::Correct(matched.bucket, id, correction, matched.entitlement);
         Box::pin(self.change_once::<Settled, SettleFailure>(matched, request))
     }
 

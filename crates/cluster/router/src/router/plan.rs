@@ -106,7 +106,10 @@ fn use_region(region: &Region, request: &Request<'_>, matched: &mut [Matched]) {
 fn check_capacity(matched: &[Matched]) -> Result<(), AcquireError> {
     // A ban denies whatever the cost.
     let enforced = matched.iter().filter(|matched| !matched.limit.shadow && !matched.limit.is_ban);
-    match enforced.into_iter().find(|matched| matched.cost > matched.limit.full_capacity()) {
+    match enforced
+        .into_iter()
+        .find(|matched| !matched.limit.decides(matched.cost) && matched.cost > matched.limit.full_capacity())
+    {
         None => Ok(()),
         Some(Matched { limit, .. }) => Err(AcquireError::never_fits(limit, limit.full_capacity())),
     }

@@ -51,6 +51,7 @@ impl Command {
 
 /// A change that a caller can request.
 #[derive(Clone, Debug, Deserialize, Serialize)]
+#[expect(clippy::large_enum_variant, reason = "changes are rare, and few exist at a time")]
 pub enum Change {
     /// Creates or replaces a limit.
     PutLimit(Limit),

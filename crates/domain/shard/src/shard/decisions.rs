@@ -2,7 +2,7 @@
 //!
 //! A request is decided and charged once. If its units exceed the committed grants, only its response waits.
 
-use tollgate_limiter::{AcquireInput, AcquireOrigin, BucketId, Charge, Decision, DecisionMode, Planted};
+use tollgate_limiter::{AcquireInput, AcquireOrigin, BucketId, Charge, Decision, DecisionMode, Lockout, Planted};
 
 use super::Shard;
 use crate::context::DecisionContext;
@@ -16,8 +16,13 @@ impl<W: Waiter> Shard<W> {
         DecisionContext { leader, state, now }: DecisionContext<'_>,
         mode: DecisionMode,
         input: &AcquireInput,
-        origin: AcquireOrigin,
+        mut origin: AcquireOrigin,
     ) -> Charge {
+        // A denial that depends on open holds is not final, so it starts no block.
+        if origin.lockout.is_some() && self.is_held(input.bucket) {
+            origin.lockout = Some(Lockout::default());
+        }
+
         let buckets = leader.buckets();
         let from = self.cached_denials.has_any(now).then(|| leader.location(input.bucket));
         let charge = leader.charge(mode, state, now, input, origin);

@@ -67,8 +67,8 @@ impl<W: Waiter> Shard<W> {
                 self.release_permit(step, &receipt, waiter);
             }
             (ShardRequest::Reset(bucket, request), Some(waiter)) => self.reset(step, bucket, request, waiter),
-            (ShardRequest::Correct(bucket, request, correction), Some(waiter)) => {
-                self.correct(step, (bucket, request), correction, waiter);
+            (ShardRequest::Correct(bucket, request, correction, entitlement), Some(waiter)) => {
+                self.correct(step, (bucket, request), (correction, entitlement), waiter);
             }
             (ShardRequest::Credit(credit), Some(waiter)) => self.credit(step, &credit, waiter),
             (ShardRequest::Count(counter_step), Some(waiter)) => {

@@ -6,7 +6,7 @@
 //! - No bucket is reset while a deposed leader may still spend its grants.
 
 use tollgate_limiter::{
-    BucketId, Correction, Planted, Receipt, SettleError, Settled, Settlement, SettlementId, ShardTime,
+    BucketId, Correction, Entitlement, Planted, Receipt, SettleError, Settled, Settlement, SettlementId, ShardTime,
 };
 
 use super::Shard;
@@ -37,7 +37,7 @@ impl<W: Waiter> Shard<W> {
         &mut self,
         step: &mut LeaderStep<'_>,
         ids: (BucketId, u128),
-        correction: Correction,
+        correction: (Correction, Entitlement),
         waiter: W,
     ) {
         let (state, (bucket, request)) = (step.context.state, ids);

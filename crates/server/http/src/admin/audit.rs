@@ -117,6 +117,7 @@ fn corrected(BucketCorrection { bucket, correction, effect, ledger }: &BucketCor
     let (action, field, value) = match (ledger, *correction) {
         (Some(ledger), _) => ("bucket_reconciled", "ledger", json!(ledger)),
         (None, Correction::Set(used) | Correction::RaiseTo(used)) => ("bucket_set", "used", json!(used)),
+        (None, Correction::TopUp { units, .. }) => ("credits_granted", "credits", json!(units)),
         (None, Correction::Add(units)) => ("bucket_adjusted", "adjust", json!(units)),
         (None, Correction::Subtract { units, .. }) => {
             ("bucket_adjusted", "adjust", json!(0_i64.saturating_sub_unsigned(units)))

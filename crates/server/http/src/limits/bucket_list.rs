@@ -11,7 +11,7 @@ use tollgate_api_service::{AccessError, ApiService, Permissions};
 use tollgate_config::document_from_limit;
 use tollgate_limiter::Limit;
 
-use super::buckets::{BucketName, read};
+use super::buckets::{BucketName, describes_bucket, read};
 use super::hidden_labels::HiddenLabels;
 use crate::parameters::Parameters;
 use crate::respond::{ProblemResponse, problem};
@@ -68,7 +68,7 @@ pub(crate) async fn list(
     for (limit, conditions) in found {
         let Some(view) = api_service.shown_limit(&permissions, &limit, &limits) else { continue };
         let mut name = BucketName { prefix: prefix.clone(), labels: labels.clone() };
-        name.labels.retain(|label, _| limit.counts_by(label));
+        name.labels.retain(|label, _| describes_bucket(&limit, label));
         let mut bucket = read(&api_service, &permissions, &limit, name).await?;
         hidden.hide(&mut bucket.labels);
         buckets.push(ListedBucket { definition: document_from_limit(&view), bucket, conditions });

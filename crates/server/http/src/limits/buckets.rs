@@ -9,6 +9,7 @@ use tollgate_api::{
     AcquireRequest, BucketAnswer, DEFAULT_PREFIX, Problem, ResetAnswer, parse_json, validate_labels, validate_prefix,
 };
 use tollgate_limiter::{Limit, Region};
+use tollgate_node::BucketReading;
 
 use super::hidden_labels::HiddenLabels;
 use crate::access;
@@ -20,6 +21,9 @@ use tollgate_api_service::{AccessError, ApiService, Permissions, TOKEN_LABEL};
 
 /// The header that lists the `by` labels for which a request gave no value.
 const OMITTED: &str = "tollgate-omitted-labels";
+
+/// The header that names the label of `rate_by`, if a request gave no value for it.
+const OMITTED_RATE: &str = "tollgate-omitted-rate-label";
 
 /// The bucket key from a query string.
 pub(super) struct BucketName {
@@ -34,7 +38,7 @@ impl BucketName {
         // The limit may be keyed by a label named `prefix`.
         let is_label = limit.counts_by(PREFIX);
         let prefix = if is_label { None } else { labels.remove(PREFIX) };
-        let is_known = |name: &str| limit.counts_by(name) || limit.is_regional() && name == Region::LABEL;
+        let is_known = |name: &str| describes_bucket(limit, name) || limit.is_regional() && name == Region::LABEL;
         if let Some(other) = labels.keys().find(|name| !is_known(name)) {
             if other == Region::LABEL {
                 return Err(bad_field(other, format!("limit {} does not have `scope: region`", limit.name)));
@@ -77,6 +81,11 @@ impl BucketName {
     }
 }
 
+/// Returns whether a label selects a bucket of `limit`, its rate or its month.
+pub(super) fn describes_bucket(limit: &Limit, name: &str) -> bool {
+    limit.counts_by(name) || limit.entitling_labels().any(|label| label == name)
+}
+
 /// Returns the `by` labels of `limit` that are not among `labels`.
 pub(super) fn omitted<'a>(limit: &'a Limit, labels: &BTreeMap<String, String>) -> Vec<&'a str> {
     limit.groupings().map(|by| by.label).filter(|label| !labels.contains_key(*label)).collect()
@@ -89,6 +98,11 @@ pub(super) fn omitted_header(limit: &Limit, labels: &BTreeMap<String, String>) -
         && let Ok(value) = omitted.try_into()
     {
         headers.insert(OMITTED, value);
+    }
+    if let Some(by) = limit.rate_by.as_ref().filter(|by| !labels.contains_key(&by.label) && !limit.counts_by(&by.label))
+        && let Ok(value) = by.label.as_str().try_into()
+    {
+        headers.insert(OMITTED_RATE, value);
     }
     headers
 }
@@ -104,6 +118,9 @@ pub(super) fn find(api_service: &ApiService, name: &str) -> Result<Arc<Limit>, P
 /// Pass the limit's `by` labels as query parameters. An omitted label selects the bucket for requests without that
 /// label, and the response header `tollgate-omitted-labels` names it. For a secret value, you can pass the hash that
 /// reports show, such as `(hidden 0123456789ab)`.
+///
+/// A bucket does not store its plan. Pass the label of `rate_by` to see the capacity under a plan, unless your token
+/// binds it. Otherwise the capacity is the limit's `rate`, and the header `tollgate-omitted-rate-label` names the label.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/buckets/{limit}",
     params(
@@ -130,6 +147,10 @@ pub(crate) async fn get(
     }
     let mut bucket = BucketName::from_query(&limit, parameters)?;
     let hidden = HiddenLabels::reveal(&api_service, &permissions, &mut bucket.labels).await?;
+    let bound = permissions
+        .bound_labels()
+        .filter(|(name, _)| limit.entitling_labels().any(|label| label == *name) && !limit.counts_by(name));
+    bucket.labels.extend(bound.map(|(name, value)| (name.clone(), value.clone())));
     let omitted = omitted_header(&limit, &bucket.labels);
     let mut answer = read(&api_service, &permissions, &limit, bucket).await?;
     hidden.hide(&mut answer.labels);
@@ -156,21 +177,24 @@ pub(super) async fn read(
         return Err(problem(StatusCode::FORBIDDEN, AccessError::Bound.to_string()).into());
     }
     let region = bucket.resolve_region(api_service, limit)?;
-    let status = api_service.node().buckets().status_in(region.as_ref(), &name, &bucket.prefix, &bucket.labels).await;
-    let status = status.map_err(|error| refusal(&error))?;
-    let status = status.ok_or_else(|| not_found(format!("limit {name:?} not found")))?;
+    let reading = api_service.node().buckets().read_in(region.as_ref(), &name, &bucket.prefix, &bucket.labels).await;
+    let reading = reading.map_err(|error| refusal(&error))?;
+    let BucketReading { status, used, credits } =
+        reading.ok_or_else(|| not_found(format!("limit {name:?} not found")))?;
     Ok(BucketAnswer {
         name,
         prefix: bucket.prefix,
         labels: bucket.labels,
         limit: status.limit,
+        used,
+        credits,
         remaining: status.remaining,
         retry_after_ms: wait_ms(&status),
         reset_after_ms: millis(status.reset_after_ns),
     })
 }
 
-/// Resets a bucket to full.
+/// Resets a bucket to full, and lifts its block.
 ///
 /// Pass the limit's `by` labels as query parameters, as for reading the bucket. For 2.6 s after a shard leader fails,
 /// units that it could still spend remain charged.
@@ -200,12 +224,16 @@ pub(crate) async fn reset(
     let region = bucket.resolve_region(&api_service, &limit)?;
     let known = api_service.node().buckets().reset_in(region.as_ref(), &name, &bucket.prefix, &bucket.labels).await;
     match known.map_err(|error| refusal(&error))? {
-        true => Ok((StatusCode::NO_CONTENT, omitted_header(&limit, &bucket.labels))),
+        true => {
+            let mut omitted = omitted_header(&limit, &bucket.labels);
+            omitted.remove(OMITTED_RATE);
+            Ok((StatusCode::NO_CONTENT, omitted))
+        }
         false => Err(not_found(format!("limit {name:?} not found"))),
     }
 }
 
-/// Resets the buckets of a request's inline limits to full.
+/// Resets the buckets of a request's inline limits to full, and lifts their blocks.
 ///
 /// The body is that of `POST /v1/acquire`. Nothing is charged, and configured limits keep their usage.
 #[cfg_attr(test, utoipa::path(

@@ -1,13 +1,16 @@
-//! Handlers that correct the usage of a bucket: `PATCH /v1/buckets/{limit}` and `POST /v1/buckets/{limit}/reconcile`.
+//! Handlers that change a bucket's usage or credits: `PATCH /v1/buckets/{limit}`, and the routes below it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::extract::{Extension, State};
 use axum::http::{HeaderMap, StatusCode};
-use tollgate_api::{CorrectionAnswer, CorrectionRequest, Problem, ReconcileAnswer, ReconcileRequest};
+use tollgate_api::{
+    BucketAnswer, CorrectionAnswer, CorrectionRequest, CreditsAnswer, CreditsRequest, Problem, ReconcileAnswer,
+    ReconcileRequest,
+};
 use tollgate_api_service::{ApiService, Permissions};
-use tollgate_limiter::{Correction, Limit, Region};
+use tollgate_limiter::{Correction, Limit, MAX_UNITS, RateBy, Region, ToppedUp};
 use tollgate_llm_proxy::{LedgerError, LlmProxy, ReconcileError};
 use tollgate_node::CorrectionError;
 
@@ -16,6 +19,8 @@ use super::hidden_labels::HiddenLabels;
 use crate::body::{Json, OptionalJson};
 use crate::parameters::{Name, Parameters};
 use crate::respond::{ProblemResponse, bad_field, bad_request, problem, refusal};
+
+const MAX_ID_BYTES: usize = 256;
 
 /// Sets or adjusts the usage of a bucket.
 ///
@@ -47,20 +52,107 @@ pub(crate) async fn correct(
 ) -> Result<(HeaderMap, axum::Json<CorrectionAnswer>), ProblemResponse> {
     let (limit, region, mut bucket) = select(&api_service, &name, parameters)?;
     let hidden = HiddenLabels::reveal(&api_service, &permissions, &mut bucket.labels).await?;
-    let correction = correction_of(&request, limit.algorithm.capacity())?;
+    let correction =
+        correction_of(&request, limit.rate_by.as_deref().map_or(limit.algorithm.capacity(), RateBy::largest_quota))?;
     let effect = api_service.node().correct_bucket((region.as_ref(), &bucket), correction, None).await;
     let effect = effect.map_err(|error| correction_problem(&error))?;
 
     let omitted = buckets::omitted_header(&limit, &bucket.labels);
+    let bucket = read_changed(&api_service, &permissions, (&limit, bucket), &hidden).await;
+    Ok((omitted, axum::Json(CorrectionAnswer { freed: effect.returned, charged: effect.charged, bucket })))
+}
 
-    // The correction has succeeded even if this read fails.
-    let bucket =
-        buckets::read(&api_service, &permissions, &limit, BucketName { prefix: bucket.prefix, labels: bucket.labels });
-    let mut answer = CorrectionAnswer { freed: effect.returned, charged: effect.charged, bucket: bucket.await.ok() };
-    if let Some(bucket) = &mut answer.bucket {
-        hidden.hide(&mut bucket.labels);
+/// Grants credits to a bucket.
+///
+/// They raise its capacity until its current window ends. In a sliding window, they last for one period from the first
+/// of them. Pass all of the limit's `by` labels as query parameters. The request is safe to retry with the same `id`.
+#[cfg_attr(test, utoipa::path(
+    post, path = "/v1/buckets/{limit}/credits", request_body = CreditsRequest,
+    params(
+        ("limit" = String, Path, description = "Name of the limit"),
+        ("prefix" = Option<String>, Query, description = "Prefix (namespace) of the bucket. Defaults to `app`"),
+        ("region" = Option<String>, Query, description = "Region of the bucket, if the limit has `scope: region`. Defaults to that of the receiving node"),
+    ),
+    responses(
+        (status = 200, description = "The credits were granted, by this request or an earlier one", body = CreditsAnswer),
+        (status = 400, description = "The request is invalid, or a label is missing or unknown to the limit"),
+        (status = 404, description = "The limit does not exist"),
+        (status = 409, description = "The ID has granted another number of units"),
+        (status = 413, description = "The request body is too large"),
+        (status = 422, description = "The limit is not a window, or the credits would exceed the largest capacity"),
+        (status = 503, description = "The credits were not confirmed, or the cluster's upgrade is not finalized"),
+    )
+))]
+pub(crate) async fn grant_credits(
+    State(api_service): State<Arc<ApiService>>,
+    Extension(permissions): Extension<Permissions>,
+    Name(name): Name,
+    Parameters(parameters): Parameters,
+    Json(request): Json<CreditsRequest>,
+) -> Result<(HeaderMap, axum::Json<CreditsAnswer>), ProblemResponse> {
+    let (limit, region, mut bucket) = select(&api_service, &name, parameters)?;
+    if limit.algorithm.pace().is_some() || limit.is_shared {
+        let detail = format!(
+            "limit {name} takes no credits: they need a window without `shared_strict`; to free used units, run `tollgate buckets adjust`"
+        );
+        return Err(problem(StatusCode::UNPROCESSABLE_ENTITY, detail).into());
     }
-    Ok((omitted, axum::Json(answer)))
+    check_complete(&limit, &bucket, |_| String::new())?;
+    let hidden = HiddenLabels::reveal(&api_service, &permissions, &mut bucket.labels).await?;
+    let top_up = top_up_of(&request)?;
+    if !api_service.node().is_finalized() {
+        let detail = "credits need the new release on every node; finish the upgrade, and check it with `tollgate cluster finalize`";
+        return Err(problem(StatusCode::SERVICE_UNAVAILABLE, detail).into());
+    }
+
+    let granted =
+        match api_service.node().correct_bucket((region.as_ref(), &bucket), top_up, None).await.map(ToppedUp::from) {
+            Ok(ToppedUp::Now) => Ok(request.units),
+            Ok(ToppedUp::Before(units)) if units == request.units => Ok(0),
+            Ok(ToppedUp::Before(units)) => Err(problem(
+                StatusCode::CONFLICT,
+                format!("this ID has already granted {units} units to the bucket; use another ID for further credits"),
+            )),
+            Ok(ToppedUp::Never) => {
+                Err(problem(StatusCode::UNPROCESSABLE_ENTITY, format!("a window takes at most {MAX_UNITS} credits")))
+            }
+            Err(CorrectionError::Unconfirmed) => Err(problem(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "the credits were not confirmed in time; retry with the same ID",
+            )),
+            Err(error) => Err(correction_problem(&error)),
+        }?;
+    let omitted = buckets::omitted_header(&limit, &bucket.labels);
+    let bucket = read_changed(&api_service, &permissions, (&limit, bucket), &hidden).await;
+    Ok((omitted, axum::Json(CreditsAnswer { granted, bucket })))
+}
+
+fn top_up_of(CreditsRequest { units, id }: &CreditsRequest) -> Result<Correction, ProblemResponse> {
+    if !(1..=MAX_UNITS).contains(units) {
+        return Err(bad_field("units", format!("must be from 1 to {MAX_UNITS}")));
+    }
+    if !(1..=MAX_ID_BYTES).contains(&id.len()) {
+        return Err(bad_field("id", format!("must have 1 to {MAX_ID_BYTES} bytes")));
+    }
+
+    // The hash is stored, so it must be the same in every version.
+    let hash = blake3::hash(id.as_bytes());
+    Ok(Correction::TopUp {
+        units: *units,
+        id: u128::from_le_bytes(*hash.as_bytes().first_chunk().expect("a hash has 32 bytes")),
+    })
+}
+
+/// Reads a bucket after a change, which has succeeded even if this fails.
+async fn read_changed(
+    api_service: &ApiService,
+    permissions: &Permissions,
+    (limit, tollgate_node::BucketName { prefix, labels, .. }): (&Limit, tollgate_node::BucketName),
+    hidden: &HiddenLabels,
+) -> Option<BucketAnswer> {
+    let mut bucket = buckets::read(api_service, permissions, limit, BucketName { prefix, labels }).await.ok()?;
+    hidden.hide(&mut bucket.labels);
+    Some(bucket)
 }
 
 /// Reconciles a budget's bucket with the spend ledger.
@@ -82,7 +174,7 @@ pub(crate) async fn correct(
         (status = 404, description = "The limit does not exist"),
         (status = 409, description = "A node is down, the bucket is being reconciled or about to reset, or the cluster has no ledger"),
         (status = 413, description = "The request body is too large"),
-        (status = 422, description = "The limit is not a budget for LLM calls"),
+        (status = 422, description = "The limit is not a budget for LLM calls, or has `rate_by` or `anchor`"),
         (status = 503, description = "The bucket or the ledger is unavailable; the request is safe to retry"),
         (status = 504, description = "The change was not confirmed in time, but may have been applied"),
     )
@@ -95,7 +187,13 @@ pub(crate) async fn reconcile(
     OptionalJson(ReconcileRequest { dry_run }): OptionalJson<ReconcileRequest>,
 ) -> Result<axum::Json<ReconcileAnswer>, ProblemResponse> {
     let (limit, region, mut bucket) = select(proxy.api_service(), &name, parameters)?;
-    check_complete(&limit, &bucket)?;
+    if limit.entitling_labels().next().is_some() {
+        let detail = format!(
+            "limit {name} has `rate_by` or `anchor`, which the ledger does not record; use `tollgate buckets set`"
+        );
+        return Err(problem(StatusCode::UNPROCESSABLE_ENTITY, detail).into());
+    }
+    check_complete(&limit, &bucket, |label| format!(", or `--label {label}=` for the calls without it"))?;
     HiddenLabels::reveal(proxy.api_service(), &permissions, &mut bucket.labels).await?;
 
     // The ledger does not distinguish an empty label from an absent one, and calls have no empty `user`.
@@ -123,14 +221,18 @@ fn select(
     ))
 }
 
-/// Rejects a bucket that the caller has probably not meant, because it would seem to need no correction.
-fn check_complete(limit: &Limit, bucket: &tollgate_node::BucketName) -> Result<(), ProblemResponse> {
+/// Rejects a bucket that the caller has probably not meant, because nothing would show the mistake. `alternative`
+/// ends the advice for a missing label.
+fn check_complete(
+    limit: &Limit,
+    bucket: &tollgate_node::BucketName,
+    alternative: fn(&str) -> String,
+) -> Result<(), ProblemResponse> {
     let name = &limit.name;
     if let Some(label) = buckets::omitted(limit, &bucket.labels).first() {
-        let by = limit.by.join(", ");
+        let (by, alternative) = (limit.by.join(", "), alternative(label));
         let detail = format!(
-            "limit {name} is keyed by: {by}, and the label `{label}` is missing; add `--label {label}=VALUE`, \
-             or `--label {label}=` for the calls without it"
+            "limit {name} is keyed by: {by}, and the label `{label}` is missing; add `--label {label}=VALUE`{alternative}"
         );
         return Err(bad_field(label, detail));
     }

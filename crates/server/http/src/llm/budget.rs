@@ -181,8 +181,8 @@ impl Holder {
             if entry.by.iter().all(|label| labels.contains_key(label)) {
                 let status = api_service.node().buckets().status(&entry.name, &self.prefix, labels).await;
                 let Some(status) = status.map_err(|error| refusal(&error))? else { continue };
-                let remaining = status.remaining.min(entry.limit);
-                let spent = entry.limit - remaining;
+                let (remaining, spent) = (status.remaining, status.limit.saturating_sub(status.remaining));
+                (entry.limit, entry.limit_usd) = (status.limit, in_dollars(&limit, status.limit));
                 (entry.spent, entry.spent_usd) = (Some(spent), in_dollars(&limit, spent));
                 (entry.remaining, entry.remaining_usd) = (Some(remaining), in_dollars(&limit, remaining));
                 entry.resets_at = reset_time(&limit, &status, api_service.node().wall_ms());
@@ -208,7 +208,7 @@ fn reset_time(limit: &Limit, status: &BucketStatus, now_ms: i64) -> Option<Strin
     let now = ShardTime::from_nanos(now_ms.saturating_mul(1_000_000));
     let at = match (&limit.algorithm, status.reset_after_ns) {
         (_, BucketStatus::NEVER) => return None,
-        (Algorithm::FixedWindow(_, Some(calendar)), wait_ns) => {
+        (Algorithm::FixedWindow(_, Some(calendar)), wait_ns) if limit.anchor.is_none() => {
             calendar.wall_window(now.plus((wait_ns - CLOCK_SKEW_NS).max(0))).1
         }
         (_, 0) => return None,

@@ -1,6 +1,6 @@
 //! Words the reasons why one limit does or does not match a request.
 
-use tollgate_limiter::{Limit, Matched, Pattern, Selector};
+use tollgate_limiter::{Limit, Matched, Pattern, RateBy, Selector};
 use tollgate_node::Request;
 
 /// The maximum number of patterns in a reason. An allowlist can have thousands.
@@ -56,10 +56,35 @@ pub(super) fn for_match<'a>(
         (key, false) => format!("keyed by {key}"),
         (key, true) => format!("keyed by the endpoint and {key}"),
     });
+    reasons.extend(for_entitlement(matched, request));
     if limit.shadow {
         reasons.push("a shadow limit never denies".to_owned());
     }
     reasons
+}
+
+/// Says which rate and which first day of the month the request's labels select.
+fn for_entitlement(
+    Matched { limit, entitlement, .. }: &Matched,
+    request: &Request<'_>,
+) -> impl Iterator<Item = String> {
+    let rate = limit.rate_by.as_deref().map(|by @ RateBy { label, values, fallback }| match request.label(label) {
+        Some(value) if let Some(quota) = by.quota_of(value) => format!("{label} is {value:?}, so the rate is {quota}"),
+        Some(value) if values.is_some() => {
+            format!("{label} is {value:?}, which `rate_by` does not list, so the rate is the default of {fallback}")
+        }
+        Some(value) => {
+            format!("{label} is {value:?}, which is not a whole number, so the rate is the default of {fallback}")
+        }
+        None => format!("{label} is missing, so the rate is the default of {fallback}"),
+    });
+    let unchanged = "so months start on the bucket's last known day, or else on day 1";
+    let day = limit.anchor.as_ref().map(|label| match (request.label(label), entitlement.day) {
+        (_, Some(day)) => format!("months start on day {day}, by {label}"),
+        (Some(value), None) => format!("{label} is {value:?}, which is not a day from 1 to 31, {unchanged}"),
+        (None, None) => format!("{label} is missing, {unchanged}"),
+    });
+    rate.into_iter().chain(day)
 }
 
 /// Lists every condition that the request fails, or else what exempts it. `replacing` are the limits that may replace

@@ -46,6 +46,7 @@ pub(super) fn find(
     for limit in visible() {
         labels.extend(limit.conditions().map(|selector| selector.label.as_str()));
         labels.extend(limit.groupings().map(|by| by.label));
+        labels.extend(limit.entitling_labels());
         units.insert(limit.unit.as_str());
     }
     for (label, value) in permissions.bound_labels() {

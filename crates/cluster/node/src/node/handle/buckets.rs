@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use tollgate_limiter::{BucketId, BucketStatus, Matched, Region};
+use tollgate_limiter::{BucketId, BucketStatus, Entitlement, Limit, MAX_UNITS, Matched, Region};
 use tollgate_metadata::audit::BucketName;
 use tollgate_metadata::state::Change;
 use tollgate_peers::messaging::wire::Request as PeerRequest;
@@ -22,6 +22,17 @@ const INVALIDATION_DEADLINE: Duration = Duration::from_millis(200);
 #[derive(Clone, Copy)]
 pub struct Buckets<'a> {
     node: &'a Node,
+}
+
+/// The state of a bucket.
+#[derive(Clone, Copy, Debug)]
+pub struct BucketReading {
+    /// Its status. The capacity includes `credits`.
+    pub status: BucketStatus,
+    /// The units that count. In a window, they can exceed the capacity.
+    pub used: u64,
+    /// The units by which top-ups have raised the capacity.
+    pub credits: u64,
 }
 
 impl Node {
@@ -62,12 +73,13 @@ impl Node {
     ) -> Option<Matched> {
         let limits = self.limits();
         let (id, limit) = limits.get(limit)?;
-        let key = limit.key_with_id(id, prefix, |name| labels.get(name).map(String::as_str));
+        let label = |name: &str| labels.get(name).map(String::as_str);
+        let key = limit.key_with_id(id, prefix, label);
         let key = match region.filter(|_| limit.is_regional()) {
             Some(region) => region.place(key),
             None => limits.placed(limit, key),
         };
-        Some(Matched { bucket: BucketId::new(id, key), limit: Arc::clone(limit), cost: 0 })
+        Some(Matched::new(BucketId::new(id, key), Arc::clone(limit), 0, label))
     }
 }
 
@@ -100,6 +112,31 @@ impl Buckets<'_> {
             Some(matched) => self.node.router.peek(matched).await,
             None => Ok(None),
         }
+    }
+
+    /// Like [`Buckets::status_in`], with the bucket's usage.
+    ///
+    /// # Errors
+    /// Fails if the shard has no leader.
+    pub async fn read_in(
+        self,
+        region: Option<&Region>,
+        limit: &str,
+        prefix: &str,
+        labels: &BTreeMap<String, String>,
+    ) -> Result<Option<BucketReading>, AcquireError> {
+        let Some(matched) = self.node.matched(region, limit, prefix, labels) else { return Ok(None) };
+        let Some(status) = self.node.router.peek(matched.clone()).await? else { return Ok(None) };
+        let credits = status.limit.saturating_sub(matched.capacity());
+        if status.remaining > 0 {
+            return Ok(Some(BucketReading { status, used: status.limit - status.remaining, credits }));
+        }
+
+        // A block, a ban or a quota below the usage hides how much is used.
+        let limit = Arc::new(Limit { lockout: None, is_ban: false, ..Limit::clone(&matched.limit) });
+        let entitlement = Entitlement { quota: Some(MAX_UNITS), ..matched.entitlement };
+        let used = self.usage(Matched { limit, entitlement, ..matched }).await?;
+        Ok(Some(BucketReading { status, used, credits }))
     }
 
     /// Charges a bucket for usage that was admitted elsewhere, up to its remaining units.

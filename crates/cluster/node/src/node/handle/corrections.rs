@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use tokio::time::{Instant, sleep};
-use tollgate_limiter::{Correction, Key, Matched, Region, Settled};
+use tollgate_limiter::{Correction, Key, Matched, Region, Settled, ToppedUp};
 use tollgate_metadata::audit::{BucketCorrection, BucketName};
 use tollgate_metadata::state::Change;
 use tollgate_peers::messaging::wire::{Request, WatchStep};
@@ -83,8 +83,17 @@ impl Node {
         let correcting = tokio::spawn(async move {
             let effect = node.router.correct(&matched, correction).await.ok()?;
             node.invalidate_on_peers(&matched).await;
-            let noted = Change::NoteCorrection(Box::new(BucketCorrection { bucket, correction, effect, ledger }));
-            if let Some(author) = author
+
+            // A top-up leaves the usage as it is, and its repeat changes nothing.
+            let usage_effect = match correction {
+                Correction::TopUp { .. } => (ToppedUp::from(effect) == ToppedUp::Now).then(Settled::default),
+                Correction::Set(_) | Correction::Add(_) | Correction::Subtract { .. } | Correction::RaiseTo(_) => {
+                    Some(effect)
+                }
+            };
+            let note =
+                |effect| Change::NoteCorrection(Box::new(BucketCorrection { bucket, correction, effect, ledger }));
+            if let Some((author, noted)) = author.zip(usage_effect.map(note))
                 && let Err(error) = acting_for(author, node.changes.change(noted)).await
             {
                 tracing::warn!(%error, limit = %matched.limit.name, ?correction, "failed to record bucket correction in the audit log");

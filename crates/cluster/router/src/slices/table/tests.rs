@@ -10,7 +10,7 @@ fn matched(key: u128) -> Matched {
     let algorithm = Algorithm::FixedWindow(Quota::new(1_000, 60_000 * MS).expect("a valid quota"), None);
     let slices = Some(ClientSlices { max_permille: 100, ttl_ns: 200 * MS });
     let limit = Limit { slices, ..Limit::new(LimitName::new("search").expect("a valid name"), algorithm) };
-    Matched { bucket: BucketId::new(LimitId(0), Key::from_bits(key)), limit: Arc::new(limit), cost: 1 }
+    Matched::new(BucketId::new(LimitId(0), Key::from_bits(key)), Arc::new(limit), 1, |_| None)
 }
 
 /// Admits a request 80 ms after it was sent, at a bucket that had `remaining` units.
