@@ -57,7 +57,7 @@ fn generate() -> Value {
     add_missing_nodes(&mut document["components"]["schemas"]);
     add_degraded(&mut document["components"]["schemas"]);
     inline_queue_settings(&mut document["components"]["schemas"]);
-    remove_null_defaults(&mut document);
+    remove_unusable_defaults(&mut document);
     document
 }
 
@@ -166,14 +166,16 @@ fn problem_content() -> Value {
     json!({Problem::MEDIA_TYPE: {"schema": {"$ref": "#/components/schemas/Problem"}}})
 }
 
-/// utoipa derives `default: null` for optional fields, but the API accepts only their omission.
-fn remove_null_defaults(value: &mut Value) {
+/// Removes two kinds of defaults. utoipa derives `default: null` for optional fields, but the API accepts only their
+/// omission. Client generators paste a default beside a `$ref` into their code unquoted, such as `ttl = 200ms`.
+fn remove_unusable_defaults(value: &mut Value) {
     match value {
         Value::Object(fields) => {
-            fields.retain(|key, value| key != "default" || !value.is_null());
-            fields.values_mut().for_each(remove_null_defaults);
+            let is_reference = fields.contains_key("$ref");
+            fields.retain(|key, value| key != "default" || !(value.is_null() || is_reference));
+            fields.values_mut().for_each(remove_unusable_defaults);
         }
-        Value::Array(elements) => elements.iter_mut().for_each(remove_null_defaults),
+        Value::Array(elements) => elements.iter_mut().for_each(remove_unusable_defaults),
         _ => {}
     }
 }
