@@ -57,6 +57,9 @@ fn generate() -> Value {
     add_missing_nodes(&mut document["components"]["schemas"]);
     add_degraded(&mut document["components"]["schemas"]);
     inline_queue_settings(&mut document["components"]["schemas"]);
+    for (name, schema) in document["components"]["schemas"].as_object_mut().expect("it has schemas") {
+        name_constants(name, schema);
+    }
     remove_unusable_defaults(&mut document);
     document
 }
@@ -137,6 +140,27 @@ fn inline_queue_settings(schemas: &mut Value) {
 /// Adds the field that `scope=cluster` returns beside those of `LlmStatsAnswer`.
 fn add_missing_nodes(schemas: &mut Value) {
     schemas["LlmStatsAnswer"]["properties"]["missing"] = schemas["OverviewAnswer"]["properties"]["missing"].clone();
+}
+
+/// Names an enum's constants after their type, such as `ON_UNAVAILABLE_ERROR`. In Go, all constants share one namespace.
+/// Every enum gets the prefix, so that a new one never renames the constants of another.
+fn name_constants(name: &str, schema: &mut Value) {
+    let Some(values) = schema["enum"].as_array() else { return };
+
+    let mut prefix = String::new();
+    for letter in name.chars() {
+        if letter.is_ascii_uppercase() && !prefix.is_empty() {
+            prefix.push('_');
+        }
+        prefix.push(letter);
+    }
+
+    let constant = |value: &Value| {
+        let value = value.as_str().expect("an enum's values are strings");
+        format!("{prefix}_{value}").to_uppercase().replace(|letter: char| !letter.is_ascii_alphanumeric(), "_")
+    };
+    let constants: Vec<_> = values.iter().map(constant).collect();
+    schema["x-enum-varnames"] = json!(constants);
 }
 
 fn add_security_components(components: &mut Value) {
