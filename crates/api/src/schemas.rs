@@ -14,7 +14,9 @@ const LABEL_VALUE_PATTERN: &str = r"^[^\u0000-\u001f\u007f-\u009f]*$";
 
 /// The schema of a request's labels. A derived schema could not express the rules for names and values.
 pub(crate) fn labels() -> Object {
+    // Without a title, client generators name this type after the first request that has labels.
     let value = string_schema(LABEL_VALUE_PATTERN)
+        .title(Some("LabelValue"))
         .schema_type(SchemaType::from_iter([Type::String, Type::Integer, Type::Boolean]))
         .max_length(Some(MAX_LABEL_VALUE_BYTES))
         .build();
@@ -46,8 +48,13 @@ pub(crate) fn costs() -> Object {
 
 /// The schema of a limit's `except`.
 pub(crate) fn exceptions() -> OneOfBuilder {
-    let patterns = AdditionalProperties::RefOr(Ref::from_schema_name(LabelPatterns::name()).into());
-    let conditions = ObjectBuilder::new().additional_properties(Some(patterns)).build();
+    // OpenAPI Generator's Java code for a plain map in a `oneOf` does not compile. One listed field makes the map a class.
+    let patterns = Ref::from_schema_name(LabelPatterns::name());
+    let conditions = ObjectBuilder::new()
+        .title(Some("LabelConditions"))
+        .property("endpoint", patterns.clone())
+        .additional_properties(Some(AdditionalProperties::RefOr(patterns.into())))
+        .build();
     OneOfBuilder::new()
         .description(Some(
             "Requests that are exempt from the limit, written like `match`: all labels of the map must match. With a \
