@@ -244,10 +244,10 @@ class Schemas:
         if "allOf" in schema:
             parts = [self.fields(part) or {} for part in schema["allOf"]]
             return {name: field for part in parts for name, field in part.items()}
-        return self.fields_of_any(schema["oneOf"]) if "oneOf" in schema else None
+        return self.fields_of_any(cases) if (cases := schema.get("oneOf") or schema.get("anyOf")) else None
 
     def fields_of_any(self, variants: list[dict[str, Any]]) -> dict[str, tuple[dict[str, Any], bool]] | None:
-        """Merges the fields of `oneOf` variants. A field is required only if every variant requires it."""
+        """Merges the fields of a union's variants. A field is required only if every variant requires it."""
         kinds = [self.fields(variant) for variant in variants]
         if not all(kinds):
             return None
@@ -261,10 +261,10 @@ class Schemas:
         """Returns the type annotation for a schema."""
         if "$ref" in schema:
             return str(schema["$ref"].rsplit("/", 1)[-1])
-        if "oneOf" in schema:
-            kinds = [self.annotation(kind, sequence, mapping) for kind in schema["oneOf"] if kind.get("type") != "null"]
+        if cases := schema.get("oneOf") or schema.get("anyOf"):
+            kinds = [self.annotation(kind, sequence, mapping) for kind in cases if kind.get("type") != "null"]
             union = kinds[0] if len(kinds) == 1 else f"Union[{', '.join(kinds)}]"
-            return f"Optional[{union}]" if len(kinds) < len(schema["oneOf"]) else union
+            return f"Optional[{union}]" if len(kinds) < len(cases) else union
         if "enum" in schema:
             return f"Literal[{', '.join(json.dumps(value) for value in schema['enum'])}]"
         kind = schema.get("type")

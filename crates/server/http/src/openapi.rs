@@ -59,6 +59,7 @@ fn generate() -> Value {
     inline_queue_settings(&mut document["components"]["schemas"]);
     for (name, schema) in document["components"]["schemas"].as_object_mut().expect("it has schemas") {
         name_constants(name, schema);
+        allow_overlap(schema);
     }
     remove_unusable_defaults(&mut document);
     document
@@ -161,6 +162,15 @@ fn name_constants(name: &str, schema: &mut Value) {
     };
     let constants: Vec<_> = values.iter().map(constant).collect();
     schema["x-enum-varnames"] = json!(constants);
+}
+
+/// Turns a `oneOf` of references into an `anyOf`. Responses may have further fields, so a value can match several cases:
+/// a denial is also a `Problem`.
+fn allow_overlap(schema: &mut Value) {
+    if schema["oneOf"].as_array().is_some_and(|cases| cases.iter().all(|case| case["$ref"].is_string())) {
+        let cases = schema.as_object_mut().and_then(|keywords| keywords.remove("oneOf"));
+        schema["anyOf"] = json!(cases);
+    }
 }
 
 fn add_security_components(components: &mut Value) {
