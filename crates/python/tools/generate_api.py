@@ -406,7 +406,8 @@ def function(schemas: Schemas, operation: Operation, document: dict[str, Any]) -
     in_query: list[Parameter] = []
     places = ("path", "query") if operation.query else ("path",)
     for each in described.get("parameters", ()):
-        if each["name"] not in operation.without and each["in"] in places:
+        # `operation.labels` adds the labels below, with a more precise type.
+        if each["name"] not in (*operation.without, "labels") and each["in"] in places:
             made = parameter(schemas, each["name"], each["schema"], each["required"], each.get("description", ""))
             (in_path if each["in"] == "path" else in_query).append(made)
     in_body, body = content(schemas, described, {each.name for each in in_path})

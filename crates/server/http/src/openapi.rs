@@ -13,6 +13,9 @@ use crate::jobs::Jobs;
 use crate::routes::{Decisions, Management};
 use crate::{access, stale_reads};
 
+/// The routes at and below these paths take labels as query parameters.
+const LABELS_IN_QUERY: [&str; 2] = ["/v1/buckets", "/v1/alerts/explain"];
+
 #[derive(utoipa::OpenApi)]
 #[openapi(
     info(
@@ -49,6 +52,7 @@ fn generate() -> Value {
     for (method, path) in routes {
         let operation = &mut document["paths"][path][method];
         name(operation, method, path);
+        add_labels(operation, path);
         add_errors(operation, method, path);
         add_security(operation, method, path);
     }
@@ -72,6 +76,22 @@ fn name(operation: &mut Value, method: &str, path: &str) {
     operation["operationId"] = json!(format!("{method}{name}"));
     // Generators name their classes after tags, so a tag would rename `DefaultApi` in existing programs.
     operation.as_object_mut().expect("an operation is an object").remove("tags");
+}
+
+/// Declares the labels in a route's query, because a generated client can send only declared parameters.
+fn add_labels(operation: &mut Value, path: &str) {
+    if LABELS_IN_QUERY.iter().any(|start| path.starts_with(start)) {
+        operation["parameters"].as_array_mut().expect("the route has other parameters").push(json!({
+            "name": "labels",
+            "in": "query",
+            "description": "Each label as a parameter of its own, such as `user=42`",
+            "required": false,
+            "style": "form",
+            "explode": true,
+            // With a type for the values, the Java client would send the whole map as one parameter.
+            "schema": {"type": "object"},
+        }));
+    }
 }
 
 /// Adds the 503 of reads that need a quorum, and gives a problem document to each error without a body of its own.
