@@ -52,6 +52,7 @@ mod targeting;
 mod total_partition;
 mod traffic;
 mod two_tenants;
+mod usage_ledger;
 
 use self::stage::{Layout, Stage};
 use crate::oracles::Violation;
@@ -108,6 +109,7 @@ pub(crate) enum Story {
     Corrections,
     Plans,
     Lockouts,
+    UsageLedger,
     MovingQueues,
     StrayRefunds,
     DistantReplicas,
@@ -162,6 +164,7 @@ impl Story {
             48 if seed / INTERVAL % 2 == 1 => Some(Self::BudgetFailover),
             48 => Some(Self::LostReleases),
             45 if (seed / INTERVAL).is_multiple_of(4) => Some(Self::Plans),
+            45 if seed / INTERVAL % 4 == 1 => Some(Self::UsageLedger),
             45 if seed / INTERVAL % 4 == 2 => Some(Self::Lockouts),
             46 => Some(Self::LostCluster),
             47 if seed / INTERVAL % 2 == 1 => Some(Self::Corrections),
@@ -223,6 +226,7 @@ impl Story {
             Self::Corrections => (Layout::local(3), corrections::run),
             Self::Plans => (Layout::local(3), plans::run),
             Self::Lockouts => (Layout::local(3), lockouts::run),
+            Self::UsageLedger => (Layout::local(3), usage_ledger::run),
             Self::MovingQueues => (Layout { shards: Some(4), ..Layout::local(3) }, moving_queues::run),
             Self::StrayRefunds => (Layout { shards: Some(8), ..Layout::local(4) }, stray_refunds::run),
             Self::DistantReplicas => (Layout { shards: Some(16), ..Layout::local(5) }, distant_replicas::run),

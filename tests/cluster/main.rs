@@ -63,5 +63,6 @@ mod service_manager;
 mod starting;
 mod stateful_set;
 mod upgrades;
+mod usage;
 mod waiting;
 mod zones;

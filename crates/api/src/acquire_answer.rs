@@ -62,6 +62,10 @@ pub struct LimitAnswer {
     /// Units still available after this request. If another limit denied the request, its cost is not subtracted. A
     /// leaky bucket admits one request at a time, so it reports 0 while it drains.
     pub remaining: u64,
+    /// Units in use, up to the capacity. Only the response to a request with a cost of 0 has this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
+    pub used: Option<u64>,
     /// Milliseconds until this limit would allow the request, rounded up. It is 0 if the limit allows it now, and
     /// omitted for a ban.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -248,6 +248,8 @@ fn validate_inline_limit(limit: &LimitDocument) -> Result<(), FieldError> {
         ("replaces", limit.replaced().is_empty()),
         ("rate_by", limit.rate_by.is_none()),
         ("anchor", limit.anchor.is_none()),
+        ("record", limit.record != Some(true)),
+        ("warn_at", limit.warning_percentages().is_empty()),
         ("shared_strict", limit.shared_strict != Some(true)),
         ("scope", limit.scope != Some(crate::LimitScope::Region)),
     ];

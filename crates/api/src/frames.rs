@@ -212,6 +212,7 @@ fn compact_limit(answer: &LimitAnswer) -> Option<CompactLimit<'_>> {
         reset_after_ms,
         shard,
         unit: None,
+        used: None,
         shadow: false,
         undecided: false,
     } = *answer
@@ -307,6 +308,7 @@ impl<'a> Reader<'a> {
             retry_after_ms: Some(self.number()?),
             reset_after_ms: self.number()?,
             unit: None,
+            used: None,
             shadow: false,
             undecided: false,
         })

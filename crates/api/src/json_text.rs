@@ -133,8 +133,19 @@ fn write_answer(text: &mut Vec<u8>, answer: &AcquireAnswer) {
 }
 
 fn write_limit(text: &mut Vec<u8>, answer: &LimitAnswer) {
-    let LimitAnswer { name, unit, allowed, limit, remaining, retry_after_ms, reset_after_ms, shard, shadow, undecided } =
-        answer;
+    let LimitAnswer {
+        name,
+        unit,
+        allowed,
+        limit,
+        remaining,
+        used,
+        retry_after_ms,
+        reset_after_ms,
+        shard,
+        shadow,
+        undecided,
+    } = answer;
     text.extend_from_slice(b"{\"name\":");
     if is_verbatim(name) {
         text.push(b'"');
@@ -150,6 +161,7 @@ fn write_limit(text: &mut Vec<u8>, answer: &LimitAnswer) {
     write_flag(text, b",\"allowed\":", *allowed);
     write_number(text, b",\"limit\":", *limit);
     write_number(text, b",\"remaining\":", *remaining);
+    write_some(text, b",\"used\":", *used);
     write_some(text, b",\"retry_after_ms\":", *retry_after_ms);
     write_number(text, b",\"reset_after_ms\":", *reset_after_ms);
     write_number(text, b",\"shard\":", u64::from(*shard));

@@ -46,6 +46,7 @@ mod labels;
 mod lanes;
 mod limit_document;
 mod limit_page;
+mod limit_sync;
 mod llm_call;
 mod llm_programs;
 mod llm_stats;
@@ -81,6 +82,7 @@ mod tier_document;
 mod token;
 mod unique_map;
 mod unit_costs;
+mod usage;
 
 pub use acquire_answer::{AcquireAnswer, LimitAnswer};
 pub use acquire_batch::{
@@ -134,6 +136,7 @@ pub use limit_document::{
     OnUnavailable, RateBy,
 };
 pub use limit_page::LimitPage;
+pub use limit_sync::{ChangedLimit, SyncAnswer, SyncRequest};
 pub use llm_call::{LlmCacheWishes, LlmCallKind, LlmCallRequest};
 pub use llm_programs::{
     LlmCallCounts, LlmCheckAnswer, LlmCheckRequest, LlmProgram, LlmProgramList, LlmProgramReport, LlmReportAnswer,
@@ -174,3 +177,4 @@ pub use stats::{
 pub use tier_document::TierDocument;
 pub use token::{TokenAnswer, TokenList, TokenRequest, TokenScope};
 pub use unit_costs::UnitCosts;
+pub use usage::{UsageAnswer, UsageRequest, UsageRow};

@@ -118,6 +118,16 @@ pub struct LimitDocument {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false, max_items = 8))]
     pub lockout: Option<Vec<Period>>,
+    /// If `true`, the allowed and denied units of each key are kept by hour for 14 days, and by day for 400 days.
+    /// `GET /v1/usage/{limit}` reports them. Default: `false`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
+    pub record: Option<bool>,
+    /// Up to 8 percentages of a window's rate, from 1 to 100. A key that reaches one causes a notification, once in
+    /// each window. A single percentage needs no list. If omitted or empty, no notification is sent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false, max_items = 8))]
+    pub warn_at: Option<Vec<u64>>,
     /// Lifetime of a reservation (`1s` to `7d`) or, for `concurrency`, of a permit (`1ms` to `7d`). If omitted,
     /// reservations last ten minutes and permits one minute.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -276,6 +286,11 @@ impl LimitDocument {
     /// Returns the durations in `lockout`.
     pub fn lockouts(&self) -> &[Period] {
         self.lockout.as_deref().unwrap_or_default()
+    }
+
+    /// Returns the percentages in `warn_at`.
+    pub fn warning_percentages(&self) -> &[u64] {
+        self.warn_at.as_deref().unwrap_or_default()
     }
 
     /// Returns the entries of `except`.

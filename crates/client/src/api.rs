@@ -16,7 +16,8 @@ use tollgate_api::{
     OutcomesRequest, PriceList, ProviderAnswer, ProviderDocument, ProviderList, ReconcileAnswer, ReconcileRequest,
     RenewAnswer, RenewRequest, ReplicationAnswer, ReplicationRequest, ReportAnswer, ReportRequest, ResetAnswer,
     RouteDocument, RouteList, SettleAnswer, SettleRequest, SilenceAnswer, SilenceList, SilenceRequest, SizingRequest,
-    SpendAnswer, SpendRequest, TestAlertAnswer, TestAlertRequest, TokenAnswer, TokenList, TokenRequest,
+    SpendAnswer, SpendRequest, TestAlertAnswer, TestAlertRequest, TokenAnswer, TokenList, TokenRequest, UsageAnswer,
+    UsageRequest,
 };
 
 use crate::call::Call;
@@ -429,6 +430,14 @@ impl<T: Target> Api<T> {
     /// See [`Api`].
     pub async fn spend(&self, request: &SpendRequest) -> Result<SpendAnswer, Error> {
         self.send(&Call::spend(request, "json")).await?.answer()
+    }
+
+    /// Reads a page of a limit's recorded usage.
+    ///
+    /// # Errors
+    /// See [`Api`].
+    pub async fn usage(&self, request: &UsageRequest) -> Result<UsageAnswer, Error> {
+        self.send(&Call::usage(request, "json")).await?.answer()
     }
 
     /// Lists the built-in model prices and the providers' overrides.

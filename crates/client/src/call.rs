@@ -13,7 +13,7 @@ use tollgate_api::{
     AcquireBatchRequest, AcquireRequest, AddNodeRequest, CorrectionRequest, CreditsRequest, KeyChange, KeyRequest,
     KeyRotation, LimitDocument, ModeRequest, OutcomesRequest, ProviderDocument, ReconcileRequest, RenewRequest,
     ReplicationRequest, ReportRequest, ResumeRequest, RouteDocument, SettleRequest, SilenceRequest, SizingRequest,
-    SpendRequest, TestAlertRequest, TokenRequest, frames,
+    SpendRequest, TestAlertRequest, TokenRequest, UsageRequest, frames,
 };
 
 use crate::BucketQuery;
@@ -286,6 +286,14 @@ impl Call {
         let mut query = present([("by", by), ("since", since), ("until", until), ("format", Some(format))]);
         query.extend_from_slice(filters);
         Self { query, ..Self::new(Method::GET, ["v1", "spend"]) }
+    }
+
+    pub(crate) fn usage(request: &UsageRequest, format: &str) -> Self {
+        let UsageRequest { limit, by, since, until, prefix, labels, after } = request;
+        let named = [("by", by), ("since", since), ("until", until), ("prefix", prefix), ("after", after)];
+        let mut query = present(named.map(|(name, value)| (name, value.as_deref())));
+        query.extend(labels.clone().into_iter().chain([("format".to_owned(), format.to_owned())]));
+        Self { query, ..Self::new(Method::GET, ["v1", "usage", limit]) }
     }
 
     pub(crate) fn tokens() -> Self {

@@ -31,7 +31,9 @@ mod rendering;
 mod spend;
 mod staleness;
 mod subcommands;
+mod sync_limits;
 mod table;
+mod usage;
 mod what_if;
 
 use std::io::{self, IsTerminal, Write};
@@ -60,6 +62,7 @@ pub use provider_arguments::{
 };
 pub use spend::SpendArguments;
 pub use subcommands::Command;
+pub use usage::UsageArguments;
 pub use what_if::WhatIfArguments;
 
 use crate::call::Call;
@@ -114,6 +117,11 @@ pub async fn run_budget(arguments: &BudgetArguments, connection: &Connection) ->
 /// Runs `tollgate spend`. Prints the output and returns the exit code, like [`run`].
 pub async fn run_spend(arguments: &SpendArguments, connection: &Connection) -> ExitCode {
     print(arguments.execute(connection, io::stdout().is_terminal()).await)
+}
+
+/// Runs `tollgate usage`. Prints the output and returns the exit code, like [`run`].
+pub async fn run_usage(arguments: &UsageArguments, connection: &Connection) -> ExitCode {
+    print(arguments.execute(connection, io::stdout().is_terminal()).await.unwrap_or_else(Outcome::failed))
 }
 
 /// Runs `tollgate what-if`. Prints the output and returns the exit code, like [`run`].

@@ -7,6 +7,7 @@ use std::borrow::Borrow;
 use std::fmt;
 use std::sync::Arc;
 
+use jiff::tz::TimeZone;
 use serde::{Deserialize, Serialize};
 
 pub use self::origin::Origin;
@@ -141,6 +142,12 @@ pub struct Limit {
     /// The durations for which denials block a key; `None` if they block none.
     #[serde(default, skip_serializing_if = "stored::is_unset")]
     pub lockout: Option<Lockout>,
+    /// True if the ledger keeps the allowed and denied units of each key.
+    #[serde(default, skip_serializing_if = "stored::is_unset")]
+    pub record: bool,
+    /// The percentages of the quota at which a key's usage is notified, in ascending order.
+    #[serde(default, skip_serializing_if = "stored::is_unset")]
+    pub warn_at: Vec<u8>,
     /// The full-rate algorithm of an adaptive limit, whose rate is reduced under load; `None` for other limits.
     #[serde(default, skip_serializing_if = "stored::is_unset")]
     pub adaptive: Option<Box<Algorithm>>,
@@ -213,6 +220,8 @@ impl Limit {
             rate_by: None,
             anchor: None,
             lockout: None,
+            record: false,
+            warn_at: Vec::new(),
             adaptive: None,
             is_shared: false,
             is_ban: false,
@@ -245,6 +254,14 @@ impl Limit {
         let is_enforced = !self.shadow && !self.algorithm.is_of_permits();
         let unit = self.unit.as_str();
         is_enforced && (unit == COST_UNIT || BUDGET_UNITS.contains(&unit) && self.is_long_term())
+    }
+
+    /// Returns the time zone of the limit's calendar, or else UTC. Its usage is recorded by the days of that zone.
+    pub fn time_zone(&self) -> TimeZone {
+        match self.algorithm {
+            Algorithm::FixedWindow(_, Some(Calendar { zone: Some(zone), .. })) => zone.rules(),
+            _ => TimeZone::UTC,
+        }
     }
 
     /// Returns whether each region has its own buckets.

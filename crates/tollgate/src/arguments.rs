@@ -80,6 +80,8 @@ pub(crate) enum Task {
     Budget(command::BudgetArguments),
     /// Report the cluster's LLM spend
     Spend(command::SpendArguments),
+    /// Report or export the recorded usage of a limit's keys
+    Usage(command::UsageArguments),
     /// Replay the cluster's recent traffic against a new or edited limit
     WhatIf(command::WhatIfArguments),
     /// Show or export the cluster's usage history

@@ -41,6 +41,7 @@ async fn run(cli: Cli) -> ExitCode {
         Some(Task::Keys(arguments)) => return command::run_keys(&arguments, &cli.connection).await,
         Some(Task::Budget(arguments)) => return command::run_budget(&arguments, &cli.connection).await,
         Some(Task::WhatIf(arguments)) => return command::run_what_if(&arguments, &cli.connection).await,
+        Some(Task::Usage(arguments)) => return command::run_usage(&arguments, &cli.connection).await,
         Some(Task::Spend(arguments)) => return command::run_spend(&arguments, &cli.connection).await,
         Some(Task::FullBackup(arguments)) => return command::run_full_backup(&arguments, &cli.connection).await,
         Some(Task::VerifyBackup(args)) => {

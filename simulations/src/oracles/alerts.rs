@@ -178,7 +178,7 @@ fn disordered(ledger: &Ledger, arrivals: &[Arrival]) -> Vec<String> {
 fn episode(message: &Message) -> Option<u64> {
     match &message.content {
         Content::Alerts(alerts) => Some(alerts.episode),
-        Content::Undelivered { .. } | Content::Digest(_) | Content::Test => None,
+        Content::Undelivered { .. } | Content::Digest(_) | Content::Test | Content::QuotaWarning(_) => None,
     }
 }
 
@@ -191,7 +191,7 @@ fn unfounded(arrivals: &[Arrival], alert_conditions: &AlertConditions) -> Vec<St
             !alert_conditions.0.iter().any(|condition| condition.rule == alerts.rule && condition.from <= arrival.at)
         }
         Content::Undelivered { .. } => false,
-        Content::Digest(_) | Content::Test => true,
+        Content::Digest(_) | Content::Test | Content::QuotaWarning(_) => true,
     };
     arrivals.iter().filter(is_unfounded).map(|arrival| format!("{} has no cause", named(arrival))).collect()
 }

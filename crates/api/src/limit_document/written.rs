@@ -55,6 +55,10 @@ pub(super) struct WrittenLimit {
     #[serde(deserialize_with = "lockout")]
     lockout: Option<Vec<Period>>,
     #[serde(deserialize_with = "present")]
+    record: Option<bool>,
+    #[serde(deserialize_with = "warn_at")]
+    warn_at: Option<Vec<u64>>,
+    #[serde(deserialize_with = "present")]
     ttl: Option<Period>,
     #[serde(deserialize_with = "integer::some_whole")]
     max_debt: Option<u64>,
@@ -105,6 +109,8 @@ impl TryFrom<WrittenLimit> for LimitDocument {
             rate_by: written.rate_by,
             anchor: written.anchor,
             lockout: written.lockout,
+            record: written.record,
+            warn_at: written.warn_at,
             ttl: written.ttl,
             max_debt: written.max_debt,
             max_loss: written.max_loss,
@@ -202,6 +208,38 @@ impl<'de> Visitor<'de> for LockoutVisitor {
 
     fn visit_seq<A: SeqAccess<'de>>(self, durations: A) -> Result<Vec<Period>, A::Error> {
         Vec::deserialize(SeqAccessDeserializer::new(durations))
+    }
+}
+
+/// Reads one percentage, or a list of them.
+fn warn_at<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Vec<u64>>, D::Error> {
+    deserializer.deserialize_any(WarnAtVisitor).map(Some)
+}
+
+#[derive(Deserialize)]
+#[serde(transparent)]
+struct Percentage(#[serde(deserialize_with = "integer::whole")] u64);
+
+struct WarnAtVisitor;
+
+impl<'de> Visitor<'de> for WarnAtVisitor {
+    type Value = Vec<u64>;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("a whole percentage without `%`, or a list such as `[80, 100]`")
+    }
+
+    fn visit_u64<E: de::Error>(self, percentage: u64) -> Result<Vec<u64>, E> {
+        Ok(vec![percentage])
+    }
+
+    fn visit_i64<E: de::Error>(self, percentage: i64) -> Result<Vec<u64>, E> {
+        self.visit_u64(percentage.try_into().map_err(|_| E::invalid_value(Unexpected::Signed(percentage), &Self))?)
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, percentages: A) -> Result<Vec<u64>, A::Error> {
+        let percentages = Vec::<Percentage>::deserialize(SeqAccessDeserializer::new(percentages))?;
+        Ok(percentages.into_iter().map(|Percentage(percentage)| percentage).collect())
     }
 }
 

@@ -11,7 +11,7 @@ const BURST: &str = "burst bursts burst_size burst_capacity burst_max max_burst 
 /// The fields of a limit.
 const FIELDS: &str = "name prefix match except replaces unit by scope algorithm requests_per_minute rate per \
                       burst_limit calendar ttl max_debt max_loss consistency on_unavailable shadow adaptive \
-                      shared_strict slices rate_by anchor lockout";
+                      shared_strict slices rate_by anchor lockout record warn_at";
 
 /// Words for the number in a rate.
 const COUNTS: &str = "limit max quota rate requests tokens";

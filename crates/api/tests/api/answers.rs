@@ -27,6 +27,7 @@ fn limit(name: &str, allowed: bool) -> LimitAnswer {
         allowed,
         limit: 100,
         remaining: 99,
+        used: None,
         retry_after_ms: Some(if allowed { 0 } else { 700 }),
         reset_after_ms: 600,
         shard: 7,
@@ -260,7 +261,7 @@ prop_compose! {
     ) -> LimitAnswer {
         let [limit, remaining, reset_after_ms] = figures;
         let (allowed, shadow, undecided) = flags;
-        LimitAnswer { name: name.into(), unit: unit.map(Into::into), allowed, limit, remaining, retry_after_ms, reset_after_ms, shard, shadow, undecided }
+        LimitAnswer { name: name.into(), unit: unit.map(Into::into), allowed, limit, remaining, used: shadow.then_some(limit), retry_after_ms, reset_after_ms, shard, shadow, undecided }
     }
 }
 

@@ -192,7 +192,7 @@ prop_compose! {
         let ([requests_per_minute, rate, burst_limit], [per, ttl]) = (figures, durations);
         let [monthly, eventual, deny, shadow, adaptive, shared_strict] = choices;
         LimitDocument {
-rate_by: None, anchor: None, lockout: None,
+rate_by: None, anchor: None, lockout: None, record: None, warn_at: None,
             name, prefix, matches, unit, by, requests_per_minute, rate, per, burst_limit, ttl, max_debt,
             source: None,
             max_loss: None,

@@ -12,7 +12,7 @@ use tollgate_api::{
     ProviderList, ReconcileAnswer, ReconcileRequest, RenewAnswer, RenewRequest, ReplicationAnswer, ReplicationRequest,
     ReportAnswer, ReportRequest, ResetAnswer, ResultList, ResumeRequest, RouteDocument, RouteList, SettleAnswer,
     SettleRequest, SilenceAnswer, SilenceList, SilenceRequest, SizingRequest, SpendAnswer, SpendRequest, StatsAnswer,
-    TestAlertAnswer, TestAlertRequest, TokenAnswer, TokenList, TokenRequest,
+    TestAlertAnswer, TestAlertRequest, TokenAnswer, TokenList, TokenRequest, UsageAnswer, UsageRequest,
 };
 
 use super::{Api, Client};
@@ -78,6 +78,7 @@ impl<T: Target> Api<T> {
         revoke_key(name: &str) -> KeyRevocation;
         budget(user: Option<&str>, model: Option<&str>) -> BudgetAnswer;
         spend(request: &SpendRequest) -> SpendAnswer;
+        usage(request: &UsageRequest) -> UsageAnswer;
         prices() -> PriceList;
         submit_file(queue: &str, file: &BatchFile) -> BatchAnswer;
         estimate_file(queue: &str, file: &BatchFile) -> BatchEstimate;

@@ -2,7 +2,8 @@
 
 use reqwest::Method;
 use tollgate_api::{
-    FullBackupReport, LimitDocument, QueueChange, RedisImportRequest, ReplayRequest, ReviewRequest, WorkerCount,
+    FullBackupReport, LimitDocument, QueueChange, RedisImportRequest, ReplayRequest, ReviewRequest, SyncRequest,
+    WorkerCount,
 };
 
 use super::{Call, CallBody, RESTORE_MS, json, present};
@@ -18,6 +19,12 @@ impl Call {
     pub(crate) fn review(request: &ReviewRequest) -> Self {
         let query = present([("replace", Some("true"))]);
         Self { query, is_idempotent: true, ..Self::post("limit_review", request) }
+    }
+
+    /// Not retried: a retry would report an empty difference.
+    pub(crate) fn sync_limits(request: &SyncRequest, replaces: bool) -> Self {
+        let query = present([("replace", replaces.then_some("true"))]);
+        Self { query, wait_ms: RESTORE_MS, ..Self::post("limit_sync", request) }
     }
 
     pub(crate) fn put_limit_replacing(limit: &LimitDocument, replaces: bool) -> Self {

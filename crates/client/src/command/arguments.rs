@@ -125,7 +125,7 @@ pub struct Subject {
 }
 
 impl Subject {
-    fn labels(&self) -> Result<BTreeMap<String, String>, Failure> {
+    pub(super) fn labels(&self) -> Result<BTreeMap<String, String>, Failure> {
         labels(&self.labels)
     }
 
@@ -252,6 +252,12 @@ pub struct PutArguments {
     /// Save a change even if it resets a limit's usage
     #[arg(long)]
     pub(super) force: bool,
+    /// Also delete the limits that the file lacks, except those of keys, providers and the nodes' own files
+    #[arg(long)]
+    pub(super) prune: bool,
+    /// Print what would change, and change nothing
+    #[arg(long)]
+    pub(super) dry_run: bool,
 }
 
 /// Subcommands of `buckets`.

@@ -75,6 +75,12 @@ pub enum Failure {
         /// The cause.
         problem: String,
     },
+    /// A report ended before its last row.
+    #[error("the report is incomplete: {problem}; run the command again")]
+    IncompleteReport {
+        /// The cause.
+        problem: String,
+    },
     /// The file is not a valid limit definition.
     #[error("{file}: {problem}")]
     NotALimit {

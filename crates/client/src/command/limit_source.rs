@@ -15,7 +15,7 @@ use crate::Error;
 /// The keys of a file with several limits.
 const LIST_KEYS: [&str; 2] = ["limits", "rate_limits"];
 
-const BOOLEAN_FIELDS: [&str; 3] = ["shadow", "adaptive", "shared_strict"];
+const BOOLEAN_FIELDS: [&str; 4] = ["shadow", "adaptive", "shared_strict", "record"];
 
 /// The limits of a file.
 pub(super) struct LimitFile {

@@ -11,6 +11,7 @@ use super::outcome::{DEADLINE, Outcome};
 use super::rendering::cells::printable;
 use super::rendering::limits::{self, MAX_DESCRIBED};
 use super::rendering::operations;
+use super::sync_limits;
 use crate::call::Call;
 use crate::reply::Reply;
 use crate::{Client, Error};
@@ -35,6 +36,10 @@ enum Saved {
 impl Put {
     /// Saves the limits of a file. `compares` reads their previous definitions, to say what has changed.
     pub(super) async fn execute(arguments: &PutArguments, compares: bool, connection: &Connection) -> Self {
+        if arguments.prune || arguments.dry_run {
+            let outcome = Box::pin(sync_limits::execute(arguments, connection)).await.unwrap_or_else(Outcome::failed);
+            return Self { outcome, saved: None };
+        }
         let save = async {
             let (file, client) = (LimitFile::read(&arguments.file)?, connection.client(DEADLINE)?);
             let before = if compares { stored(&file, &client).await? } else { Stored::new() };

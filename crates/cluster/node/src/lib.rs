@@ -12,7 +12,8 @@
 //! | `forwarding` | One actor for each peer, which sends forwarded requests and their responses |
 //! | `alerts` | The evaluation of alert rules, and the delivery of notifications |
 //! | `jobs` | The leaders of job groups, and the routing of requests to them |
-//! | `spend_ledger` | The writer and the reader of LLM spend |
+//! | `meter` | The sums for `record`, and the keys that reach `warn_at` |
+//! | `spend_ledger` | The writers and the readers of LLM spend and recorded usage |
 //! | `backup` | Full backups |
 //!
 //! # Invariants
@@ -30,14 +31,17 @@ mod backup;
 mod forwarding;
 mod jobs;
 mod metadata;
+mod meter;
 mod node;
 mod spend_ledger;
 
 pub use alerts::budget_holds::{BudgetHold, BudgetHolds};
+pub use alerts::budget_labels::shown_value;
 pub use alerts::test_messages::AlreadyTested;
 pub use backup::attempts::BackupAttempt;
 pub use backup::stream::{BackupError, FullBackup};
 pub use jobs::client::{JobError, Jobs};
+pub use meter::{Meter, RecordedUnits};
 pub use node::author::{acting_for, configuration_author};
 pub use node::dispatcher::PeerService;
 pub use node::fixed_settings::FixedSettings;
@@ -57,8 +61,12 @@ pub use node::startup::{AppliedConfig, FileReview, Startup, StartupWait};
 pub use node::status::{ClusterStatus, Fingerprint, NodeStatus, ShardStatus};
 pub use node::stored_cluster::StoredCluster;
 pub use spend_ledger::client::LedgerError;
+pub use spend_ledger::usage_writer::UsageWriter;
 pub use spend_ledger::writer::LedgerWriter;
-pub use tollgate_ledger::{LedgerBatch, OTHER as FOLDED_LABEL};
+pub use tollgate_ledger::{
+    LedgerBatch, OTHER as FOLDED_LABEL, Subject as UsageSubject, UsageAmount, UsageBatch, UsageDetail, UsagePage,
+    UsageQuery, UsageSlot,
+};
 pub use tollgate_metadata::audit::{AuditEntry, AuditEvent, Author, BucketCorrection, BucketName};
 pub use tollgate_metadata::change::{ChangeError, ChangeFailure};
 pub use tollgate_metadata::condition::Unchanged;
@@ -83,7 +91,7 @@ pub use tollgate_peers::founding::FoundingQuorum;
 pub use tollgate_peers::messaging::queue_fill::QueueFill;
 pub use tollgate_peers::messaging::wire::PeerPart;
 pub use tollgate_peers::timeouts::MAX_ROUND_TRIP;
-pub use tollgate_raft::codec::{VERSION as ENCODING_VERSION, decode, encode, encoded_bytes};
+pub use tollgate_raft::codec::{VERSION as ENCODING_VERSION, decode, decode_next, encode, encoded_bytes};
 pub use tollgate_raft::{NodeId, SNAPSHOT_LOG_BYTES};
 pub use tollgate_router::direct::{Decisions, Deferred};
 pub use tollgate_router::outage::local_fallback::journal::Journal as FallbackJournal;

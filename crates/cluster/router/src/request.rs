@@ -197,6 +197,12 @@ impl<'a> Request<'a> {
         Some(limit.resolved(Key::from_bits(key.bits() ^ limit.variant), cost))
     }
 
+    /// Returns whether the request has no cost, and so only reads its buckets.
+    #[inline]
+    pub fn is_peek(&self) -> bool {
+        self.costs.requests() == 0 && self.costs.others().iter().all(|(_, cost)| *cost == 0)
+    }
+
     /// Value of a label, `endpoint` among them.
     #[inline]
     pub fn label(&self, name: &str) -> Option<&'a str> {

@@ -242,7 +242,7 @@ impl Ledger {
         let mut begun = BTreeSet::new();
         let firsts = self.outbox.iter().filter(|(_, waiting)| match &waiting.message.content {
             Content::Alerts(alerts) => begun.insert((waiting.message.receiver.as_str(), alerts.rule.as_str())),
-            Content::Undelivered { .. } | Content::Digest(_) | Content::Test => true,
+            Content::Undelivered { .. } | Content::Digest(_) | Content::Test | Content::QuotaWarning(_) => true,
         });
         let is_left_alone = |receiver: &str| self.paused_until_ms.get(receiver).is_some_and(|until| now_ms < *until);
         let due = firsts.filter(|(_, waiting)| waiting.due_ms <= now_ms && !is_left_alone(&waiting.message.receiver));
@@ -294,7 +294,7 @@ impl Ledger {
     }
 
     /// Adds messages to the outbox and records the last notification per rule and receiver.
-    fn write(&mut self, messages: &[Message]) {
+    pub fn write(&mut self, messages: &[Message]) {
         for message in messages {
             let mut message = message.clone();
             if let Content::Alerts(alerts) = &mut message.content {

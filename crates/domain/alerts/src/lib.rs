@@ -19,6 +19,7 @@ mod ledger;
 mod message;
 mod options;
 mod policy;
+mod quota_warning;
 pub mod retry;
 mod rule;
 pub mod sample;
@@ -41,6 +42,7 @@ pub use ledger::{
 pub use message::{Alerts, Content, Digest, DigestedRule, MOST_NAMED, Message, Named, Status};
 pub use options::AlertOptions;
 pub use policy::{Matcher, Policy, Route, Silence};
+pub use quota_warning::{QuotaWarning, WarningId};
 pub use rule::{Rule, Thresholds};
 pub use schedule::DigestSchedule;
 pub use severity::Severity;

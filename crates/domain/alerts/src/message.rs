@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Labels, Severity, Signal};
+use super::{Labels, QuotaWarning, Severity, Signal};
 use crate::traffic::TrafficSummary;
 
 /// Maximum number of alerts listed in a notification. The rest are only counted.
@@ -37,6 +37,8 @@ pub enum Content {
     Digest(Digest),
     /// A test notification, which checks that the receiver is reachable.
     Test,
+    /// A key has reached a percentage of its quota.
+    QuotaWarning(QuotaWarning),
 }
 
 /// A status update on one rule's alerts.
@@ -117,6 +119,7 @@ impl Content {
             Self::Alerts(alerts) => alerts.severity,
             Self::Undelivered { .. } => Severity::Error,
             Self::Digest(_) | Self::Test => Severity::Info,
+            Self::QuotaWarning(_) => QuotaWarning::SEVERITY,
         }
     }
 
@@ -127,6 +130,7 @@ impl Content {
             Self::Alerts(alerts) => Some(&alerts.rule),
             Self::Undelivered { rule, .. } => rule.as_deref(),
             Self::Digest(_) | Self::Test => None,
+            Self::QuotaWarning(_) => Some(QuotaWarning::RULE),
         }
     }
 }

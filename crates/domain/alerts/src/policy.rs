@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Labels, Rule, Severity};
+use super::{Labels, QuotaWarning, Rule, Severity};
 
 /// Implicit labels of every alert: its rule's name and its severity.
 pub(crate) const RULE_LABEL: &str = "rule";
@@ -13,6 +13,9 @@ const FALLBACK_RECEIVERS: [&str; 5] = ["slack", "pagerduty", "webhook", "alertma
 
 /// Receivers that get every alert unless a route matches, because they do their own routing.
 const TOLD_OF_ALL: [&str; 2] = ["webhook", "alertmanager"];
+
+/// The receivers of a quota warning that no route matches. A customer's usage is no reason to page anyone.
+const TOLD_OF_WARNINGS: [&str; 4] = ["webhook", "slack", "alertmanager", "email"];
 
 /// Matches an alert label against a list of patterns.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
@@ -95,6 +98,16 @@ impl Policy {
         let all = TOLD_OF_ALL.into_iter().filter(|name| self.has(name) && !to.iter().any(|told| told == name));
         to.extend(all.map(str::to_owned).collect::<Vec<_>>());
         (None, to)
+    }
+
+    /// Returns the receivers of a quota warning: those of its route, or else the first one that does not page.
+    #[must_use]
+    pub fn receivers_of_warning(&self, labels: &Labels) -> Vec<String> {
+        let fits = |route: &&Route| all_fit(&route.matchers, QuotaWarning::RULE, QuotaWarning::SEVERITY, labels);
+        match self.routes.iter().find(fits) {
+            Some(route) => self.configured(&route.to),
+            None => Vec::from_iter(TOLD_OF_WARNINGS.into_iter().find(|name| self.has(name)).map(str::to_owned)),
+        }
     }
 
     fn configured(&self, names: &[String]) -> Vec<String> {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use tollgate_text::{is_lookalike, nearest};
 
 use crate::policy::{RULE_LABEL, SEVERITY_LABEL, fits};
-use crate::{Matcher, Rule, Severity, Signal, Thresholds};
+use crate::{Matcher, QuotaWarning, Rule, Severity, Signal, Thresholds};
 
 /// The labels of alerts. Budget alerts also have the labels of their limit.
 const LABELS: [&str; 12] = [
@@ -34,7 +34,7 @@ const NOT_TYPOS: [&str; 2] = ["mode", "role"];
 pub struct Vocabulary {
     /// The names of custom rules.
     pub rules: BTreeSet<String>,
-    /// The labels of the cluster's budgets. If they are unknown, only evident typos of a label are rejected.
+    /// The labels of the cluster's budgets and limits with `warn_at`. If they are unknown, only evident typos of a label are rejected.
     pub budget_labels: Option<BTreeSet<String>>,
 }
 
@@ -54,7 +54,8 @@ impl Vocabulary {
     /// Returns the first matcher with an unknown name.
     pub fn check(&self, matchers: &[Matcher]) -> Result<(), Unmatchable> {
         let built_in = Rule::built_in(&Thresholds::default());
-        let rules = built_in.iter().map(|rule| &rule.name).chain(&self.rules).map(String::as_str).collect();
+        let rules = built_in.iter().map(|rule| &rule.name).chain(&self.rules).map(String::as_str);
+        let rules = rules.chain([QuotaWarning::RULE]).collect();
         let severities = Severity::ALL.map(Severity::name).into();
 
         // Only rules that share a name label their alerts with the signal.
@@ -73,7 +74,8 @@ impl Vocabulary {
 
     fn label_problem(&self, label: &str) -> Option<String> {
         let of_budgets = self.budget_labels.iter().flatten().map(String::as_str);
-        let known: BTreeSet<&str> = of_budgets.chain(LABELS).chain(COMMAND_LABELS).collect();
+        let known: BTreeSet<&str> =
+            of_budgets.chain(LABELS).chain(COMMAND_LABELS).chain([QuotaWarning::PERCENT_LABEL]).collect();
         if label == "alertname" {
             return Some(format!("unknown alert label: did you mean `{RULE_LABEL}`?"));
         }

@@ -65,5 +65,7 @@ fn execute(transaction: &mut Transaction<'_>, change: &Change) -> Result<Applied
         Change::SetWebhookSecrets(batch, secrets) => done(delivering::set_secrets(transaction, *batch, secrets)),
         Change::ProviderBatch(step) => provider_batching::step(transaction, step),
         Change::BillCancelled(calls) => done(cost::bill_cancelled(transaction, calls)),
+        Change::RecordUsage(batch) => done(tollgate_ledger::apply_usage(transaction.store, batch)),
+        Change::DropWarnings(last) => done(tollgate_ledger::drop_warnings(transaction.store, *last)),
     }
 }

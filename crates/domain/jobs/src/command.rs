@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tollgate_kv::Extended;
-use tollgate_ledger::LedgerBatch;
+use tollgate_ledger::{LedgerBatch, UsageBatch};
 
 use crate::files::NewFile;
 use crate::ids::{BatchId, FileId, MessageId, QueueName, WorkerId};
@@ -184,6 +184,10 @@ pub enum Change {
     ProviderBatch(Box<ProviderStep>),
     /// Adds the usage of calls whose reports came too late, if their messages were cancelled while they ran.
     BillCancelled(Vec<(MessageId, Usage)>),
+    /// Adds the usage of limits to the ledger.
+    RecordUsage(UsageBatch),
+    /// Removes the ledger's queued warnings up to this number.
+    DropWarnings(u64),
 }
 
 /// A worker's request for messages.

@@ -41,7 +41,9 @@ impl Change {
             | Self::ClearTrouble(_)
             | Self::SetWebhookSecrets(..)
             | Self::ProviderBatch(_)
-            | Self::BillCancelled(_) => true,
+            | Self::BillCancelled(_)
+            | Self::RecordUsage(_)
+            | Self::DropWarnings(_) => true,
             _ => false,
         }
     }

@@ -1,4 +1,4 @@
-//! The key-value tables of a job group. Table 0 is reserved for the applied log position, and 64 to 79 for the ledger.
+//! The key-value tables of a job group. Table 0 is reserved for the applied log position, and 64 to 95 for the ledger.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

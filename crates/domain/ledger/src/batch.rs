@@ -1,4 +1,4 @@
-//! The ledger's log entry, and its deduplication.
+//! The ledger's log entries, and their deduplication.
 
 use serde::{Deserialize, Serialize};
 use tollgate_kv::{Read, Store, StoreError, Table};
@@ -6,19 +6,26 @@ use tollgate_kv::{Read, Store, StoreError, Table};
 use crate::pins::{self, PinId, ResponsePin};
 use crate::planted::Planted;
 use crate::recent_table::RecentTable;
-use crate::rows;
 use crate::spend::{SpendAmount, SpendKey};
+use crate::usage::{UsageAmount, UsageKey};
+use crate::warnings::{self, Crossing};
+use crate::{rows, usage_rows};
 
 /// Keep a batch below 1 MiB.
 pub(crate) const MAX_BATCH_ROWS: usize = 128;
 pub(crate) const MAX_BATCH_PINS: usize = 64;
+
+/// Bound the time for which a batch of usage occupies the job group, and keep it below 1 MiB.
+const MAX_USAGE_ROWS: usize = 1_000;
+const MAX_USAGE_BYTES: usize = 256 << 10;
+const MAX_CROSSINGS: usize = 64;
 
 /// Expired records that a batch removes from each table. A batch cannot add more than this.
 pub(crate) const MAX_EXPIRED: usize = 256;
 
 const VERSION: Table<(), u64> = Table::new(64);
 
-/// The last sequence number of each writer. Every process that records spend is a writer.
+/// The last sequence number of each writer. A process has one for spend and one for usage.
 const WRITERS: RecentTable<u64> = RecentTable::new([69, 70, 71], 100_000);
 
 /// Entries that commit atomically. A writer must retry a batch until it succeeds before it sends the next one.
@@ -30,19 +37,51 @@ pub struct LedgerBatch {
     pub(crate) pins: Vec<(PinId, ResponsePin)>,
 }
 
+/// The usage that a node has seen. It has the same rules as a [`LedgerBatch`], but a writer of its own, so that no LLM
+/// call waits behind it.
+#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+pub struct UsageBatch {
+    writer: u128,
+    sequence: u64,
+    rows: Vec<(UsageKey, UsageAmount)>,
+    crossings: Vec<Crossing>,
+}
+
+impl UsageBatch {
+    /// Splits entries into batches. `sequence` is the writer's last number, and advances with each.
+    pub fn seal(
+        (writer, sequence): (u128, &mut u64),
+        rows: impl IntoIterator<Item = (UsageKey, UsageAmount)>,
+        crossings: impl IntoIterator<Item = Crossing>,
+    ) -> Vec<Self> {
+        let (mut rows, mut crossings, mut batches) = (rows.into_iter(), crossings.into_iter(), Vec::new());
+        loop {
+            let crossings = crossings.by_ref().take(MAX_CROSSINGS).collect();
+            let (mut batch, mut bytes) = (Self { writer, sequence: *sequence + 1, rows: Vec::new(), crossings }, 0);
+            while bytes < MAX_USAGE_BYTES
+                && batch.rows.len() < MAX_USAGE_ROWS
+                && let Some((key, amount)) = rows.next()
+            {
+                bytes += key.subject.as_str().len();
+                batch.rows.push((key, amount));
+            }
+            if batch.rows.is_empty() && batch.crossings.is_empty() {
+                return batches;
+            }
+            *sequence += 1;
+            batches.push(batch);
+        }
+    }
+}
+
 /// Applies a batch, unless it is a duplicate.
 ///
 /// # Errors
 /// See [`StoreError`].
 pub fn apply(store: &mut dyn Store, batch: &LedgerBatch) -> Result<(), StoreError> {
-    let is_duplicate = WRITERS.get(store.as_read(), batch.writer)?.is_some_and(|last| batch.sequence <= last);
-    if is_duplicate && !Planted::SpendCountedTwice.is_made() {
+    if !register(store, batch.writer, batch.sequence)? && !Planted::SpendCountedTwice.is_made() {
         return Ok(());
     }
-    WRITERS.put(store, batch.writer, batch.sequence)?;
-    let version = version(store.as_read())?;
-    VERSION.put(store, &(), &(version + 1))?;
-
     for (key, amount) in &batch.rows {
         rows::add(store, key.clone(), *amount)?;
     }
@@ -52,6 +91,29 @@ pub fn apply(store: &mut dyn Store, batch: &LedgerBatch) -> Result<(), StoreErro
 
     rows::expire(store)?;
     pins::expire(store)
+}
+
+/// Like [`apply`], for usage.
+///
+/// # Errors
+/// See [`StoreError`].
+pub fn apply_usage(store: &mut dyn Store, batch: &UsageBatch) -> Result<(), StoreError> {
+    if !register(store, batch.writer, batch.sequence)? && !Planted::UsageCountedTwice.is_made() {
+        return Ok(());
+    }
+    usage_rows::add(store, &batch.rows)?;
+    batch.crossings.iter().try_for_each(|crossing| warnings::add(store, crossing))
+}
+
+/// Records a writer's sequence number. Returns `false` if its batch was applied before.
+fn register(store: &mut dyn Store, writer: u128, sequence: u64) -> Result<bool, StoreError> {
+    if WRITERS.get(store.as_read(), writer)?.is_some_and(|last| sequence <= last) {
+        return Ok(false);
+    }
+    WRITERS.put(store, writer, sequence)?;
+    let version = version(store.as_read())?;
+    VERSION.put(store, &(), &(version + 1))?;
+    Ok(true)
 }
 
 /// Returns the number of applied batches.

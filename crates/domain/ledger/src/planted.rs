@@ -5,4 +5,8 @@ tollgate_planted_bugs::planted! {
     SpendCountedTwice = "spend-counted-twice",
     /// A leader serves reads without confirming its leadership.
     StaleSpendReport = "stale-spend-report",
+    /// A retried batch of usage is applied again.
+    UsageCountedTwice = "usage-counted-twice",
+    /// The ledger forgets which percentages of a window it has queued.
+    WarningRepeated = "warning-repeated",
 }

@@ -3,14 +3,16 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use tollgate_alerts::QuotaWarning;
 use tollgate_kv::{Read, StoreError};
 
 use crate::batch::version;
-use crate::days;
 use crate::pins::{self, PinId, ResponsePin};
 use crate::planted::Planted;
 use crate::rows::ROWS;
 use crate::spend::{SpendAmount, SpendKey, SpendLabels, SpendQuery};
+use crate::usage_report::{self, UsagePage, UsageQuery};
+use crate::{days, warnings};
 
 /// Rows scanned for one page. Bounds the time on the leader's thread, and keeps a page below 1 MiB.
 const PAGE_ROWS: usize = 500;
@@ -24,12 +26,24 @@ pub enum LedgerQuery {
     Spend(SpendQuery, Option<Box<SpendKey>>),
     /// A pin.
     Pin(PinId),
+    /// A page of a limit's usage.
+    Usage(Box<UsageQuery>),
+    /// The oldest queued warnings. Unless it `is_confirmed`, a deposed leader may respond.
+    Warnings {
+        /// Whether the leader confirms its leadership first.
+        is_confirmed: bool,
+    },
 }
 
 impl LedgerQuery {
     /// Returns whether the leader must confirm its leadership first. Later pages rely on [`SpendPage::version`].
     pub fn needs_quorum(&self) -> bool {
-        matches!(self, Self::Spend(_, None) | Self::Pin(_)) && !Planted::StaleSpendReport.is_made()
+        match self {
+            Self::IsInUse | Self::Spend(_, Some(_)) => false,
+            Self::Spend(_, None) | Self::Pin(_) => !Planted::StaleSpendReport.is_made(),
+            Self::Usage(query) => query.version == 0,
+            Self::Warnings { is_confirmed } => *is_confirmed,
+        }
     }
 }
 
@@ -42,6 +56,10 @@ pub enum LedgerFound {
     Spend(SpendPage),
     /// The pin, if it exists.
     Pin(Option<ResponsePin>),
+    /// A page of a limit's usage.
+    Usage(UsagePage),
+    /// Warnings with their numbers.
+    Warnings(Vec<(u64, QuotaWarning)>),
 }
 
 /// The subtotals of a range of rows.
@@ -64,6 +82,8 @@ pub fn answer(store: &dyn Read, query: &LedgerQuery) -> Result<LedgerFound, Stor
         LedgerQuery::IsInUse => LedgerFound::IsInUse(version(store)? > 0),
         LedgerQuery::Spend(query, after) => LedgerFound::Spend(page(store, query, after.as_deref())?),
         LedgerQuery::Pin(id) => LedgerFound::Pin(pins::get(store, *id)?),
+        LedgerQuery::Usage(query) => LedgerFound::Usage(usage_report::page(store, query)?),
+        LedgerQuery::Warnings { .. } => LedgerFound::Warnings(warnings::page(store)?),
     })
 }
 

@@ -47,16 +47,18 @@ fn allocate(store: &mut dyn Store, level: &Level, key: &SpendKey) -> Result<bool
 /// Removes some records of expired days.
 pub(crate) fn expire(store: &mut dyn Store) -> Result<(), StoreError> {
     let Some(oldest) = days::oldest(store.as_read())? else { return Ok(()) };
-    remove_while(store, &ROWS, |key| key.day < oldest)?;
-    remove_while(store, &COUNTS, |(day, ..)| *day < i64::from(oldest))
+    remove_while(store, &ROWS, MAX_EXPIRED, |key| key.day < oldest)?;
+    remove_while(store, &COUNTS, MAX_EXPIRED, |(day, ..)| *day < i64::from(oldest))
 }
 
-fn remove_while<K: Key, V: Serialize + DeserializeOwned>(
+/// Removes up to `most` leading records, while they are expired.
+pub(crate) fn remove_while<K: Key, V: Serialize + DeserializeOwned>(
     store: &mut dyn Store,
     table: &Table<K, V>,
+    most: usize,
     is_expired: impl Fn(&K) -> bool,
 ) -> Result<(), StoreError> {
-    for _ in 0..MAX_EXPIRED {
+    for _ in 0..most {
         let Some((key, _)) = table.first(store.as_read(), &())?.filter(|(key, _)| is_expired(key)) else { break };
         table.remove(store, &key)?;
     }

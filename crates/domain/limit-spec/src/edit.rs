@@ -35,6 +35,8 @@ pub fn completed_edit(edit: LimitDocument, present: &Limit) -> LimitDocument {
         unit: edit.unit.or(stored.unit),
         anchor: edit.anchor.or(stored.anchor),
         lockout: edit.lockout.or(stored.lockout),
+        record: edit.record.or(stored.record),
+        warn_at: edit.warn_at.or(stored.warn_at),
         scope: edit.scope.or(stored.scope),
         max_debt: edit.max_debt.or(stored.max_debt),
         max_loss: edit.max_loss.or(stored.max_loss),

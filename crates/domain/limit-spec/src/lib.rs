@@ -19,6 +19,7 @@ use tollgate_limiter::{
 
 pub use edit::{completed_edit, is_whole_definition, usage_loss};
 pub use meaning::{Doubt, check_meaning, check_replaces, doubts};
+pub use per_key::check_without_ledger;
 pub use to_document::document_from_limit;
 
 /// Default maximum number of distinct inline limits.
@@ -134,6 +135,8 @@ fn named_limit(name: LimitName, document: &LimitDocument) -> Result<Limit, Field
         rate_by: rate_by.map(Box::new),
         anchor: document.anchor.clone(),
         lockout: per_key::lockout_of(document)?,
+        record: document.record == Some(true),
+        warn_at: per_key::warn_at_of(document, algorithm)?,
         slices: slices_of(document, algorithm)?,
         is_default_window: false,
         origin: None,

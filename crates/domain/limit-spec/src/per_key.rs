@@ -1,9 +1,14 @@
-//! Validates the fields by which a limit treats its keys differently: `rate_by`, `anchor` and `lockout`.
+//! Validates the fields by which a limit treats its keys differently: `rate_by`, `anchor`, `lockout`, `record` and
+//! `warn_at`.
+
+use std::collections::BTreeSet;
 
 use tollgate_api::{Consistency, FieldError, LimitDocument, OnUnavailable};
 use tollgate_limiter::{Algorithm, Calendar, CalendarUnit, Grouping, Lockout, MAX_UNITS, RateBy};
 
-use crate::{field_error, length_ns};
+use crate::{MINUTE_NS, field_error, length_ns};
+
+const MAX_WARNINGS: usize = 8;
 
 /// Rejects these fields beside an algorithm that lacks them, or a setting that decides without the bucket's leader.
 pub(crate) fn check_combination(document: &LimitDocument, algorithm: Algorithm) -> Result<(), FieldError> {
@@ -42,11 +47,16 @@ pub(crate) fn check_combination(document: &LimitDocument, algorithm: Algorithm) 
         ("`on_unavailable: local`", document.on_unavailable == Some(OnUnavailable::Local)),
     ];
     let fields = [("rate_by", has_rate_by), ("anchor", has_anchor), ("lockout", !document.lockouts().is_empty())];
-    let first = |flags: &[(&'static str, bool)]| flags.iter().find(|(_, is_set)| *is_set).map(|(name, _)| *name);
     if let Some((field, conflict)) = first(&fields).zip(first(&conflicts)) {
         return Err(FieldError::new(
             field,
             format!("cannot be combined with {conflict}, which decides without the bucket's leader"),
+        ));
+    }
+    if let Some((field, conflict)) = first(&metered_fields(document)).zip(first(&conflicts[..2])) {
+        return Err(FieldError::new(
+            field,
+            format!("cannot be combined with {conflict}, which decides outside the nodes"),
         ));
     }
     if has_rate_by && document.adaptive == Some(true) {
@@ -58,12 +68,48 @@ pub(crate) fn check_combination(document: &LimitDocument, algorithm: Algorithm) 
     Ok(())
 }
 
+/// Checks a limit for a cluster without job groups, which has no ledger.
+///
+/// # Errors
+/// Fails if the limit has `record` or `warn_at`.
+pub fn check_without_ledger(document: &LimitDocument) -> Result<(), FieldError> {
+    let problem = "needs the ledger, which a cluster with `jobs.groups: 0` does not have";
+    first(&metered_fields(document)).map_or(Ok(()), |field| Err(FieldError::new(field, problem)))
+}
+
+fn metered_fields(document: &LimitDocument) -> [(&'static str, bool); 2] {
+    [("record", document.record == Some(true)), ("warn_at", !document.warning_percentages().is_empty())]
+}
+
+/// Returns the first name whose flag is set.
+fn first(flags: &[(&'static str, bool)]) -> Option<&'static str> {
+    flags.iter().find(|(_, is_set)| *is_set).map(|(name, _)| *name)
+}
+
 pub(crate) fn rate_by_of(document: &LimitDocument) -> Result<Option<RateBy>, FieldError> {
     let Some(tollgate_api::RateBy { label, values }) = document.rate_by.clone() else { return Ok(None) };
     if let Some((value, _)) = values.iter().flatten().find(|(_, units)| **units > MAX_UNITS) {
         return Err(FieldError::new(format!("rate_by.values.{value}"), format!("must be at most {MAX_UNITS}")));
     }
     Ok(Some(RateBy { label, values, fallback: document.rate.or(document.requests_per_minute).unwrap_or_default() }))
+}
+
+pub(crate) fn warn_at_of(document: &LimitDocument, algorithm: Algorithm) -> Result<Vec<u8>, FieldError> {
+    let written = document.warning_percentages();
+    let valid =
+        written.iter().filter_map(|percentage| u8::try_from(*percentage).ok().filter(|it| (1..=100).contains(it)));
+    let is_window = matches!(algorithm, Algorithm::SlidingWindow(_) | Algorithm::FixedWindow(..));
+    let percentages = Vec::from_iter(valid.clone().collect::<BTreeSet<_>>());
+    let problem = if valid.count() < written.len() {
+        "must have percentages from 1 to 100, such as `[80, 100]`".to_owned()
+    } else if written.len() > MAX_WARNINGS {
+        format!("has {} percentages, at most {MAX_WARNINGS} are allowed", written.len())
+    } else if written.is_empty() || is_window && algorithm.window_ns() >= MINUTE_NS {
+        return Ok(percentages);
+    } else {
+        "needs a `sliding_window` or a `fixed_window` of at least a minute".to_owned()
+    };
+    Err(FieldError::new("warn_at", problem))
 }
 
 pub(crate) fn lockout_of(document: &LimitDocument) -> Result<Option<Lockout>, FieldError> {

@@ -242,6 +242,8 @@ fn what_is_absent_has_the_documented_default() {
         rate_by: None,
         anchor: None,
         lockout: None,
+        record: false,
+        warn_at: Vec::new(),
         name: LimitName::new("n").expect("a legal name"),
         is_default_window: false,
         origin: None,
@@ -389,7 +391,7 @@ prop_compose! {
             _ => None,
         };
         Limit {
-rate_by: None, anchor: None, lockout: None,
+rate_by: None, anchor: None, lockout: None, record: false, warn_at: Vec::new(),
             name: LimitName::new(name).expect("a legal name"),
             prefix, selectors, algorithm, shadow, on_unavailable,
             adaptive: None,

@@ -30,6 +30,8 @@ pub fn document_from_limit(limit: &Limit) -> LimitDocument {
             .map(|RateBy { label, values, .. }| tollgate_api::RateBy { label, values }),
         anchor: limit.anchor.clone(),
         lockout: limit.lockout.map(|lockout| lockout.durations_ns().map(period_of).collect()),
+        record: limit.record.then_some(true),
+        warn_at: listed(limit.warn_at.iter().copied().map(u64::from)),
         ttl: Some(period_of(limit.reservation_ttl_ns)),
         max_debt: limit.max_debt,
         max_loss: limit.max_loss,

@@ -1,6 +1,7 @@
 //! The facts about a cluster as a whole: its version, identity, topology, sharing of groups, history and pause.
 
 use serde::{Deserialize, Serialize};
+use tollgate_alerts::WarningId;
 
 use crate::history::History;
 use crate::identity::Identity;
@@ -21,4 +22,6 @@ pub struct Header {
     pub history: History,
     /// `None` unless the cluster or a predecessor was restored from a backup.
     pub pause: Option<Pause>,
+    /// The last quota warning that has moved from the usage ledger to the alerts' outbox.
+    pub last_warning: Option<WarningId>,
 }

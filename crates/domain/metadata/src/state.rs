@@ -25,7 +25,7 @@ mod succession;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use serde::{Deserialize, Serialize};
-use tollgate_alerts::Ledger;
+use tollgate_alerts::{Ledger, WarningId};
 use tollgate_auth::Tokens;
 pub use tollgate_limiter::MAX_LIMITS;
 use tollgate_limiter::{Limits, Planted, ShardId};
@@ -167,6 +167,11 @@ impl ClusterState {
     /// Returns the alert ledger.
     pub fn alerts(&self) -> &Ledger {
         &self.alerts
+    }
+
+    /// Returns the last quota warning whose messages have entered the outbox.
+    pub fn last_warning(&self) -> Option<WarningId> {
+        self.header.last_warning
     }
 
     /// Returns the approximate snapshot size in bytes.

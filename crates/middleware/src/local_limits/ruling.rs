@@ -40,6 +40,7 @@ fn limit_answer(ruling: &Ruling) -> LimitAnswer {
     LimitAnswer {
         name: ruling.bucket.name.clone(),
         unit: None,
+        used: None,
         allowed: ruling.is_allowed,
         limit: ruling.status.limit,
         remaining: ruling.status.remaining,

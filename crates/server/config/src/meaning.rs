@@ -1,7 +1,7 @@
 //! Checks that the entries of `limits` can mean what they say.
 
 use tollgate_api::FieldError;
-use tollgate_limit_spec::{check_meaning, check_replaces, doubts};
+use tollgate_limit_spec::{check_meaning, check_replaces, check_without_ledger, document_from_limit, doubts};
 use tollgate_limiter::{Limit, Limits};
 use tollgate_yaml::{Node, Value};
 
@@ -29,6 +29,13 @@ pub(super) fn check_replacements(listed: &[Limit], all: &[Limit]) -> Result<(), 
     let mut limits = Limits::default();
     all.iter().for_each(|limit| limits.put(limit.clone()));
     with_paths(listed).try_for_each(|(path, limit)| check_replaces(limit, &limits).map_err(|error| error.within(path)))
+}
+
+/// Checks the limits of a cluster without job groups.
+pub(super) fn check_without_jobs(listed: &[Limit]) -> Result<(), FieldError> {
+    with_paths(listed).try_for_each(|(path, limit)| {
+        check_without_ledger(&document_from_limit(limit)).map_err(|error| error.within(path))
+    })
 }
 
 /// Returns the first certain mistake of each limit that has one.

@@ -120,6 +120,9 @@ impl Sources {
 
         let listed = document.listed(&limits);
         meaning::check_replacements(listed, &limits).map_err(at_its_place)?;
+        if document.jobs.groups == 0 {
+            meaning::check_without_jobs(listed).map_err(at_its_place)?;
+        }
         let mistakes: Vec<_> = meaning::mistakes(listed).map(at_its_place).collect();
         warnings.extend(meaning::warnings(listed).map(|doubt| at_its_place(doubt).to_string()));
 

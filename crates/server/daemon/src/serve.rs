@@ -159,6 +159,7 @@ async fn run(config: Config, on_start: Option<OnStart<'_>>) -> Result<(), ServeE
     // Other nodes take over this node's job messages and leaderships. It keeps serving requests in the meantime.
     workers.drain();
     shutdown::drain(&ports, drain_timeout, &llm, workers.stop(), &mut signals).await;
+    llm.ledger().stop_recording().await;
     analytics.write().await;
     if let Some(redis) = redis {
         redis.stop().await;

@@ -106,7 +106,9 @@ fn filters_by_token(path: &str) -> bool {
 
 /// True for the routes that require the scope `read`, and whose handlers restrict a bound token to its own data.
 fn checks_binding(path: &str) -> bool {
-    path.starts_with("/v1/buckets") || matches!(path, "/v1/activity" | "/v1/decisions")
+    path.starts_with("/v1/buckets")
+        || path.starts_with("/v1/usage/")
+        || matches!(path, "/v1/activity" | "/v1/decisions")
 }
 
 /// Returns whether an `admin` request changes the cluster. The other requests affect only this node, and must work
@@ -191,8 +193,9 @@ async fn answer(
     }
 
     let (path, version) = (request.uri().path(), request.version());
-    let is_large =
-        calls::is_call(path) || has_messages(path) || matches!(path, "/v1/restore" | "/v1/replay" | "/v1/limit_review");
+    let is_large = calls::is_call(path)
+        || has_messages(path)
+        || matches!(path, "/v1/restore" | "/v1/replay" | "/v1/limit_review" | "/v1/limit_sync");
     let largest_body = if is_large { body::MAX_CALL_BYTES } else { body::MAX_BYTES };
 
     let confirmation = Confirmation::new(api_service, &permissions, caller, scope, request.extensions().get().cloned());

@@ -24,6 +24,7 @@ mod openapi;
 mod parameters;
 mod proxies;
 mod render;
+mod reports;
 mod respond;
 mod routes;
 mod stale_reads;

@@ -27,4 +27,6 @@ pub(crate) mod search;
 pub(crate) mod settle;
 pub(crate) mod size_bounds;
 pub(crate) mod stats;
+pub(crate) mod sync;
+pub(crate) mod usage;
 pub(crate) mod usage_losses;

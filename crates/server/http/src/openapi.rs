@@ -14,7 +14,7 @@ use crate::routes::{Decisions, Management};
 use crate::{access, stale_reads};
 
 /// The routes at and below these paths take labels as query parameters.
-const LABELS_IN_QUERY: [&str; 2] = ["/v1/buckets", "/v1/alerts/explain"];
+const LABELS_IN_QUERY: [&str; 3] = ["/v1/buckets", "/v1/usage", "/v1/alerts/explain"];
 
 #[derive(utoipa::OpenApi)]
 #[openapi(

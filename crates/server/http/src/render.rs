@@ -102,6 +102,13 @@ impl Renderer {
         }
     }
 
+    /// Adds the usage of each bucket to the document.
+    pub(crate) fn describe_usage(&mut self) {
+        for limit in self.document.limits.iter_mut().filter(|limit| !limit.undecided) {
+            limit.used = Some(limit.limit.saturating_sub(limit.remaining));
+        }
+    }
+
     /// Like [`Renderer::describe`], with the token of a reservation if there is one.
     pub(crate) fn describe_reserved(&mut self, verdict: &Verdict, reservation: Option<String>) {
         verdict.view(|verdict| self.describe(&verdict));
@@ -173,6 +180,7 @@ fn limit_answer(verdict: &LimitVerdict<'_>) -> LimitAnswer {
         allowed: false,
         limit: 0,
         remaining: 0,
+        used: None,
         retry_after_ms: None,
         reset_after_ms: 0,
         shard: 0,
@@ -188,7 +196,7 @@ fn update(shown: &mut LimitAnswer, verdict: &LimitVerdict<'_>) {
     let LimitVerdict { limit, allowed, status, is_undecided, shard } = *verdict;
     (shown.unit, shown.shadow, shown.shard) = (limit.unit.shared(), limit.shadow, shard);
     (shown.allowed, shown.undecided) = (allowed, is_undecided);
-    (shown.limit, shown.remaining) = (status.limit, status.remaining);
+    (shown.limit, shown.remaining, shown.used) = (status.limit, status.remaining, None);
     (shown.retry_after_ms, shown.reset_after_ms) = (retry_after_ms(allowed, &status), millis(status.reset_after_ns));
 }
 

@@ -17,7 +17,7 @@ use crate::console::session;
 use crate::erased::{documented, erased};
 use crate::limits::{
     acquire, activity, batches, bucket_list, buckets, corrections, counters, definitions, explain, mode, pipeline,
-    replay, review, search, settle, size_bounds, stats,
+    replay, review, search, settle, size_bounds, stats, sync, usage,
 };
 use crate::llm::call_paths::missing_root;
 use crate::llm::{budget, keys, neutral_call, prices, programs, providers, spend, stats as llm_stats};
@@ -55,6 +55,7 @@ documented! {
         get "/v1/decisions" => activity::decisions,
         post "/v1/replay" => replay::post,
         post "/v1/limit_review" => review::post,
+        post "/v1/limit_sync" => sync::post,
         get "/v1/limit_search" => search::get,
         get "/v1/buckets" => bucket_list::list,
         get "/v1/buckets/{limit}" => buckets::get,
@@ -62,6 +63,7 @@ documented! {
         patch "/v1/buckets/{limit}" => corrections::correct,
         post "/v1/buckets/{limit}/credits" => corrections::grant_credits,
         post "/v1/buckets/{limit}/reconcile" => corrections::reconcile,
+        get "/v1/usage/{limit}" => usage::get,
         get "/v1/cluster" => cluster::get,
         post "/v1/cluster/nodes" => cluster::add,
         delete "/v1/cluster/nodes/{id}" => cluster::remove,

@@ -176,7 +176,7 @@ fn reply(
         Outcome::Direct(verdict) => write(verdict, None),
         Outcome::Routed(Ok(verdict)) => {
             let is_reserved = verdict.allowed && request.reserve.is_some() || verdict.holds_permit();
-            let reservation = is_reserved.then(|| api_service.node().reservation(&verdict, request.costs));
+            let reservation = is_reserved.then(|| api_service.node().recorded_reservation(&verdict, request));
             verdict.view(|verdict| write(verdict, reservation.as_deref()))
         }
         Outcome::Routed(Err(error)) => Err(error.into()),

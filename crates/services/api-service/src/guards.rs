@@ -58,7 +58,7 @@ impl ApiService {
 
     /// Returns the denial of a request that a breaker or penalty blocks, and counts it in the metrics.
     fn blocked(&self, permissions: &Permissions, request: &Request<'_>) -> Option<Result<Verdict, NotDecided>> {
-        if is_peek(request) {
+        if request.is_peek() {
             return None;
         }
         let blocked = self.lanes.guard().check(request, || lane_tenant(permissions, request.prefix))?;
@@ -73,14 +73,10 @@ impl ApiService {
     }
 
     fn count_denial(&self, permissions: &Permissions, request: &Request<'_>) {
-        if !is_peek(request) {
+        if !request.is_peek() {
             self.lanes.guard().denied(request, || lane_tenant(permissions, request.prefix));
         }
     }
-}
-
-fn is_peek(request: &Request<'_>) -> bool {
-    request.costs.requests() == 0 && request.costs.others().iter().all(|(_, cost)| *cost == 0)
 }
 
 /// Presents the cause as a limit, so that every protocol and existing client handles it as an ordinary denial.

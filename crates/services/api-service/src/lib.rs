@@ -253,6 +253,7 @@ impl ApiService {
             // Count each decision once, regardless of the API that requested it.
             Ok(verdict) => {
                 self.telemetry.decided(&verdict, request, took);
+                verdict.view(|verdict| self.node.meter().count(request, verdict));
                 if let Some(observer) = &self.observer {
                     observer.on(&Decided::request(request, &verdict, counted_from));
                 }

@@ -91,6 +91,7 @@ impl ApiService {
             return;
         }
         self.telemetry.decided_all(decided(), started.elapsed());
+        decided().for_each(|(request, verdict)| self.node.meter().count(request, verdict));
         if let Some(observer) = &self.observer {
             decided()
                 .for_each(|(request, verdict)| observer.on(&Decided::request(request, &verdict.to_verdict(), None)));

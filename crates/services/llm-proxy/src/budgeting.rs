@@ -8,7 +8,7 @@ use tollgate_api::AcquireRequest;
 use tollgate_api_service::to_decide;
 use tollgate_limiter::{Costs, Limit, Matched, OnUnavailable};
 use tollgate_llm::{COST_UNIT, Candidate, Charge, Failure, MIN_OUTPUT_CAP, ProviderKind, batch_room};
-use tollgate_node::{AcquireError, BudgetHold, LimitVerdict, Node, Request, ReserveOptions, Verdict};
+use tollgate_node::{AcquireError, BudgetHold, LimitVerdict, Meter, Node, Request, ReserveOptions, Verdict};
 
 use crate::batch_room::BatchRoom;
 use crate::bill::spend_labels;
@@ -116,7 +116,9 @@ impl Caller {
         let (verdict, hold) = self.reserve_fitting(plan, request, &budgets, &mut sizing).await?;
         let Sizing { worst, cap, .. } = sizing;
         let leaves_room = room.check_after(&worst, &verdict);
-        let reserved = self.reserved(verdict, worst).holding(hold);
+        let costs = worst.reserved_costs();
+        let reserved =
+            self.counted(verdict, worst, &Request { costs: Costs::new(None, &costs), ..request }).holding(hold);
         if let Err(failed) = leaves_room {
             drop(reserved.accounted(Arc::clone(&self.ledger), spend_labels(plan, candidate)));
             return Err(failed);
@@ -200,6 +202,7 @@ impl Caller {
         sizing: &mut Sizing<'_>,
     ) -> Result<(Verdict, BudgetHold), Failed> {
         let (telemetry, calls, mut rounds) = (self.api_service.telemetry(), request.costs.requests(), 0);
+        let meter = self.api_service.node().meter();
         loop {
             let (requested, costs, started) = (sizing.worst, sizing.worst.reserved_costs(), Instant::now());
             let request = Request { costs: Costs::new(None, &costs), ..request };
@@ -214,6 +217,7 @@ impl Caller {
             }
             if verdict.allowed {
                 telemetry.record_uncounted(&verdict, &request, 1);
+                verdict.view(|verdict| meter.count_beside_holds(&request, verdict));
                 let hold = self.api_service.node().budget_holds().add(&request, budgets, |unit| requested.of(unit));
                 return Ok((verdict, hold));
             }
@@ -250,6 +254,8 @@ impl Caller {
                 status.retry_after_ns = status.retry_after_ns.min(longest_wait_ns);
             }
             telemetry.decided(&verdict, &Request { costs: Costs::new(Some(calls), &costs), ..request }, took);
+            let count = if longest_wait_ns == i64::MAX { Meter::count } else { Meter::count_beside_holds };
+            verdict.view(|verdict| count(meter, &request, verdict));
             return Err(Failed::new(Failure::Limited, CallError::OverBudget(Box::new(verdict), advice)));
         }
     }

@@ -1,4 +1,4 @@
-//! The proxy's spend ledger, response pins and pending budget settlements.
+//! The proxy's spend ledger, response pins, recorded usage and pending budget settlements.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tollgate_llm::{ResponsePin, SpendAmount, SpendLabels, SpendQuery, SpendRow};
 pub use tollgate_node::LedgerError;
-use tollgate_node::{Clock, Entropy, LedgerBatch, LedgerWriter, Node};
+use tollgate_node::{Clock, Entropy, LedgerBatch, LedgerWriter, Node, UsageBatch, UsageWriter};
 
 use crate::ledger_file::LedgerFile;
 use crate::settlements::{BUDGET_GRACE, BudgetSettlement};
@@ -20,8 +20,8 @@ pub const SETTLEMENTS_FILE: &str = "uncommitted-settlements.bin";
 /// The file beside the call records in which a stopping node saves its uncommitted spend.
 const SPEND_FILE: &str = "uncommitted-spend.bin";
 
-/// A node whose clock differs from the majority's by more than this dates spend by the majority's clock.
-const MAX_SKEW_MS: u64 = 5_000;
+/// The file beside the call records in which a stopping node saves its uncommitted usage.
+const USAGE_FILE: &str = "uncommitted-usage.bin";
 
 /// The cluster's record of spend and response pins. Uncommitted entries survive a clean restart.
 pub struct Ledger {
@@ -30,6 +30,8 @@ pub struct Ledger {
     writer: LedgerWriter,
     /// Remains until the next clean stop, because replaying it is idempotent.
     file: LedgerFile,
+    usage: UsageWriter,
+    usage_file: LedgerFile,
     /// Pending settlements by reservation ID: at most one for each call admitted within a reservation's lifetime.
     settlements: Mutex<BTreeMap<u128, BudgetSettlement>>,
     /// Removed at the start, because a second replay would report a lost refund twice.
@@ -40,23 +42,33 @@ impl Ledger {
     /// Starts committing entries, beginning with those that the previous process saved in `folder`.
     pub fn start(node: Arc<Node>, clock: Arc<dyn Clock>, entropy: &dyn Entropy, folder: PathBuf) -> Arc<Self> {
         let file = LedgerFile::new(folder.clone(), SPEND_FILE);
+        let usage_file = LedgerFile::new(folder.clone(), USAGE_FILE);
         let settlements_file = LedgerFile::new(folder, SETTLEMENTS_FILE);
         let writer = LedgerWriter::start(Arc::clone(&node), entropy.bits(), file.load());
-        let ledger = Arc::new(Self { node, clock, writer, file, settlements: Mutex::default(), settlements_file });
+        let usage = UsageWriter::start(Arc::clone(&node), entropy.bits(), usage_file.load());
+        let ledger = Arc::new(Self {
+            node,
+            clock,
+            writer,
+            file,
+            usage,
+            usage_file,
+            settlements: Mutex::default(),
+            settlements_file,
+        });
         for settlement in ledger.settlements_file.take() {
             tokio::spawn(ledger.settle(settlement, Instant::now() + BUDGET_GRACE));
         }
         ledger
     }
 
-    /// Adds the spend that a stopped node saved in `source` to that in `target`. The ledger counts a repeated batch once.
+    /// Adds the spend and usage that a stopped node saved in `source` to `target`. The ledger counts a batch once.
     ///
     /// # Errors
     /// Fails if `target` cannot be written.
     pub fn copy_saved_spend(source: PathBuf, target: PathBuf) -> io::Result<()> {
-        let [source, target] = [source, target].map(|folder| LedgerFile::new(folder, SPEND_FILE));
-        let batches: Vec<LedgerBatch> = [&target, &source].into_iter().flat_map(LedgerFile::load).collect();
-        target.save(&batches)
+        LedgerFile::new(target.clone(), SPEND_FILE).append_from::<LedgerBatch>(source.clone())?;
+        LedgerFile::new(target, USAGE_FILE).append_from::<UsageBatch>(source)
     }
 
     /// Returns a future that settles a call's budgets, and records a lost refund as spend. If the ledger stops first,
@@ -82,9 +94,13 @@ impl Ledger {
 
     /// Queues spend at a time in Unix milliseconds. Its commit starts within 100 ms.
     pub fn record(&self, at_ms: i64, labels: SpendLabels, amount: SpendAmount) {
-        let corrected_ms =
-            self.node.agreed_wall_ms().filter(|agreed| agreed.abs_diff(self.clock.wall_ms()) > MAX_SKEW_MS);
-        self.writer.record(corrected_ms.unwrap_or(at_ms), labels, amount);
+        let corrected_ms = Some(self.node.clock_error_ms()).filter(|error_ms| *error_ms != 0);
+        self.writer.record(corrected_ms.map_or(at_ms, |error_ms| self.clock.wall_ms() + error_ms), labels, amount);
+    }
+
+    /// The recorded usage of limits.
+    pub fn usage(&self) -> &UsageWriter {
+        &self.usage
     }
 
     /// Waits up to a second for queued entries to commit, unless commits are failing. Retries continue afterwards.
@@ -120,15 +136,23 @@ impl Ledger {
     }
 
     /// Flushes, and saves the entries that remain. Call it after the last call has ended, and before the node stops.
-    #[expect(clippy::disallowed_methods, reason = "a file system may hang, and simulations do not run the proxy")]
     pub async fn stop(&self) {
         self.flush().await;
         let settlements: Vec<_> = std::mem::take(&mut *self.settlements.lock()).into_values().collect();
         let (file, settlements_file, batches) = (self.file.clone(), self.settlements_file.clone(), self.writer.stop());
-        let save = move || file.save(&batches).and(settlements_file.save(&settlements));
-        let saved = tokio::task::spawn_blocking(save).await;
-        if let Err(error) = saved.unwrap_or_else(|error| Err(error.into())) {
-            tracing::error!(%error, "failed to save uncommitted LLM spend");
-        }
+        save(move || file.save(&batches).and(settlements_file.save(&settlements))).await;
+    }
+
+    /// Like [`Ledger::stop`], for the recorded usage. Call it after the node's last decision.
+    pub async fn stop_recording(&self) {
+        let (file, batches) = (self.usage_file.clone(), self.usage.stop().await);
+        save(move || file.save(&batches)).await;
+    }
+}
+
+#[expect(clippy::disallowed_methods, reason = "a file system may hang, and simulations do not run the proxy")]
+async fn save(write: impl FnOnce() -> io::Result<()> + Send + 'static) {
+    if let Err(error) = tokio::task::spawn_blocking(write).await.unwrap_or_else(|error| Err(error.into())) {
+        tracing::error!(%error, "failed to save uncommitted spend or usage");
     }
 }

@@ -41,6 +41,12 @@ impl LedgerFile {
         entries
     }
 
+    /// Adds the entries of the file with the same name in another folder.
+    pub(crate) fn append_from<T: DeserializeOwned + Serialize>(&self, folder: PathBuf) -> io::Result<()> {
+        let entries: Vec<T> = [self, &Self::new(folder, self.name)].into_iter().flat_map(Self::load).collect();
+        self.save(&entries)
+    }
+
     /// Replaces the file atomically, or removes it if there are no entries.
     pub(crate) fn save(&self, entries: &[impl Serialize]) -> io::Result<()> {
         let path = self.path();

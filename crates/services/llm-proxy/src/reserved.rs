@@ -9,7 +9,7 @@ use tokio::task::{AbortHandle, JoinHandle};
 use tokio::time::Instant;
 use tollgate_limiter::{BucketStatus, Costs, Limit, LimitName};
 use tollgate_llm::{Charge, SpendLabels};
-use tollgate_node::{BudgetHold, LimitVerdict, Node, RenewError, Reservation, Verdict};
+use tollgate_node::{BudgetHold, LimitVerdict, Node, RecordedUnits, RenewError, Reservation, Verdict};
 
 use crate::feedback::{Feedback, Lowered};
 use crate::ledger::Ledger;
@@ -33,6 +33,8 @@ pub(crate) struct Reserved {
     pub(crate) amount: Charge,
     /// When the units were reserved, in Unix milliseconds.
     pub(crate) at_ms: i64,
+    /// What the limits with `record` have counted; empty after the settlement.
+    pub(crate) recorded: RecordedUnits,
     /// The limits, with their status after the reservation.
     limits: Vec<LimitVerdict>,
     expires: Instant,
@@ -66,6 +68,7 @@ impl Reserved {
             reservation,
             amount,
             at_ms,
+            recorded: RecordedUnits::default(),
             limits: verdict.limits,
             expires: Instant::now() + Duration::from_nanos(verdict.ttl_ns.unsigned_abs()),
             lowered: Vec::new(),
@@ -148,8 +151,11 @@ impl Reserved {
     pub(crate) fn settle(&mut self, requests: u64, charge: Charge) -> Option<impl Future<Output = ()> + use<>> {
         self.renewal.iter().for_each(AbortHandle::abort);
         let mut reservation = self.reservation.take()?;
+        let costs = charge.settled_costs();
+        let actuals = Costs::new(Some(requests), &costs);
+        self.node.meter().correct(std::mem::take(&mut self.recorded).corrections(actuals));
         if self.account.is_none() && self.hold.is_none() {
-            self.node.router().refund_own(&mut reservation, Costs::new(Some(requests), &charge.settled_costs()));
+            self.node.router().refund_own(&mut reservation, actuals);
             if reservation.parts.is_empty() && self.lowered.is_empty() {
                 return None;
             }

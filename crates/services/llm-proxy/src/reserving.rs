@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use tollgate_api::{AcquireRequest, MAX_TTL_MS};
-use tollgate_api_service::NotDecided;
+use tollgate_api_service::{NotDecided, to_decide};
 use tollgate_limiter::Limit;
 use tollgate_llm::{CacheReads, Candidate, Charge, Estimate, Failure, Operation, PROVIDER_LABEL, may_queue};
-use tollgate_node::{AcquireError, ReserveOptions, Verdict};
+use tollgate_node::{AcquireError, Request, ReserveOptions, Verdict};
 
 use crate::bill::{BACKGROUND_TIMEOUT, Bill, spend_labels};
 use crate::call_error::CallError;
@@ -84,6 +84,14 @@ impl Caller {
         Reserved::new(node, unsettled, (self.entropy.bits(), self.now_ms()), verdict, amount)
     }
 
+    /// Like [`Caller::reserved`], for a verdict that the meter has counted. The settlement corrects that count.
+    pub(crate) fn counted(&self, verdict: Verdict, amount: Charge, request: &Request<'_>) -> Reserved {
+        let recorded = self.api_service.node().meter().recorded(request, &verdict);
+        let mut reserved = self.reserved(verdict, amount);
+        reserved.recorded = recorded;
+        reserved
+    }
+
     /// Estimates a call's token usage.
     async fn estimate(&self, Candidate { provider, model, .. }: &Candidate, prepared: &Prepared<'_>) -> Estimate {
         let Prepared { body, operation, .. } = prepared;
@@ -144,7 +152,9 @@ impl Caller {
                     })
             };
             match self.api_service.acquire_for(plan.call.tenant_id(), &request, Some(options), will_queue).await {
-                Ok(verdict) if verdict.allowed => return Ok(self.reserved(verdict, amount)),
+                Ok(verdict) if verdict.allowed => {
+                    return Ok(self.counted(verdict, amount, &to_decide(None, &request, &[], None)));
+                }
                 Ok(verdict) if will_queue(&verdict) => request.wait_ms = wait_ms,
                 Ok(verdict) => return Err(Failed::new(Failure::Limited, CallError::Denied(Box::new(verdict)))),
                 Err(NotDecided::Refused(AcquireError::NeverFits { unit, capacity, .. }))

@@ -16,7 +16,7 @@ use jiff::{SignedDuration, Timestamp};
 use reqwest::Url;
 use reqwest::header::HeaderMap;
 use serde::{Deserialize, Serialize};
-use tollgate_alerts::{Alerts, Attempt, Content, Labels, RetryLater, Status};
+use tollgate_alerts::{Alerts, Attempt, Content, Labels, QuotaWarning, RetryLater, Status};
 
 use super::ReceiversError;
 use super::http::{Http, below};
@@ -26,7 +26,7 @@ use crate::settings;
 
 /// Time after which a firing alert expires. Refreshes stop without a quorum, and an outage must not look resolved.
 const FIRES_FOR: SignedDuration = SignedDuration::from_hours(1);
-/// Time after which a notice about another receiver expires. It is sent only once.
+/// Time after which a quota warning, or a notice about another receiver, expires. It is sent only once.
 const NOTICE_FOR: SignedDuration = SignedDuration::from_hours(24);
 /// Time after which a test or digest expires.
 const TOLD_FOR: SignedDuration = SignedDuration::from_mins(5);
@@ -153,6 +153,9 @@ fn alerts(rendered: &RenderedMessage) -> Vec<Posted> {
         Content::Undelivered { receiver, .. } => {
             let about = Labels::from([("receiver".to_owned(), receiver.clone())]);
             vec![told(rendered, "TollgateUndelivered", &about, NOTICE_FOR)]
+        }
+        Content::QuotaWarning(warning) => {
+            vec![told(rendered, QuotaWarning::RULE, &warning.routing_labels(), NOTICE_FOR)]
         }
         Content::Digest(_) => vec![told(rendered, "TollgateDigest", &Labels::new(), TOLD_FOR)],
         Content::Test => vec![told(rendered, "TollgateTest", &Labels::new(), TOLD_FOR)],

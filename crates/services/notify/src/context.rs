@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use minijinja::Value;
 use serde::Serialize;
 use tollgate_alerts::traffic::{TrafficKey, TrafficSummary};
-use tollgate_alerts::{Alerts, Content, Delivery, Digest, Labels, Message, Named, Severity, Signal, Status};
+use tollgate_alerts::{
+    Alerts, Content, Delivery, Digest, Labels, Message, Named, QuotaWarning, Severity, Signal, Status,
+};
 
 use super::condition::condition;
 use super::printable::one_line;
@@ -21,7 +23,7 @@ const LABELS: [&str; 10] =
 /// Template variables. Untrusted strings are sanitized and truncated. Fields of other notification kinds are absent.
 #[derive(Debug, Serialize)]
 pub(super) struct TemplateContext {
-    /// `alerts`, `undelivered`, `digest` or `test`.
+    /// `alerts`, `undelivered`, `digest`, `quota_warning` or `test`.
     pub(super) kind: &'static str,
     /// The receiver's name.
     receiver: String,
@@ -44,6 +46,9 @@ pub(super) struct TemplateContext {
     /// The daily digest.
     #[serde(skip_serializing_if = "Option::is_none")]
     digest: Option<DigestContext>,
+    /// A key's usage of its quota.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    warning: Option<WarningContext>,
     /// The one-line summary; empty until rendered.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(super) summary: String,
@@ -96,6 +101,15 @@ struct UndeliveredContext {
 }
 
 #[derive(Debug, Serialize)]
+struct WarningContext {
+    subject: String,
+    percent: u8,
+    /// The used units and the quota, in words.
+    usage: String,
+    until: String,
+}
+
+#[derive(Debug, Serialize)]
 struct DigestContext {
     day: String,
     rules: Vec<DigestLine>,
@@ -136,6 +150,7 @@ impl TemplateContext {
             alerts: None,
             lost: None,
             digest: None,
+            warning: None,
             summary: String::new(),
             details: String::new(),
         };
@@ -148,6 +163,7 @@ impl TemplateContext {
                 context.lost = Some(UndeliveredContext { receiver, rule, reason: short(reason) });
             }
             Content::Digest(digest) => context.digest = Some(DigestContext::new(digest)),
+            Content::QuotaWarning(warning) => context.warning = Some(WarningContext::new(warning)),
             Content::Test => {}
         }
 
@@ -184,6 +200,13 @@ impl NamedFacts {
             since: timestamp(named.since_ms).to_string(),
             flaps: named.flaps,
         }
+    }
+}
+
+impl WarningContext {
+    fn new(QuotaWarning { labels, percent, used, quota, unit, until_ms, .. }: &QuotaWarning) -> Self {
+        let usage = format!("{used} of {quota} {}", short(unit));
+        Self { subject: subject(labels), percent: *percent, usage, until: timestamp(*until_ms).to_string() }
     }
 }
 

@@ -49,7 +49,9 @@ impl PagerDuty {
             Content::Alerts(alerts) if alerts.status == Status::Resolved => {
                 self.send(rendered, self.resolve(rendered)).await
             }
-            Content::Alerts(_) | Content::Undelivered { .. } => self.send(rendered, self.trigger(rendered)).await,
+            Content::Alerts(_) | Content::Undelivered { .. } | Content::QuotaWarning(_) => {
+                self.send(rendered, self.trigger(rendered)).await
+            }
             Content::Digest(_) | Content::Test => match self.send(rendered, self.trigger(rendered)).await {
                 Attempt::Delivered(receipt) => told(self.send(rendered, self.resolve(rendered)).await, &receipt),
                 other => other,
@@ -124,6 +126,7 @@ fn payload(rendered: &RenderedMessage) -> Value {
             alerts.named.first().map(|named| subject(&named.labels)).unwrap_or_default()
         }
         Content::Undelivered { receiver, .. } => receiver.clone(),
+        Content::QuotaWarning(warning) => subject(&warning.labels),
         Content::Digest(_) | Content::Test => String::new(),
     };
 
@@ -144,7 +147,9 @@ fn payload(rendered: &RenderedMessage) -> Value {
 fn dedup_key(rendered: &RenderedMessage) -> String {
     let of = match &rendered.message.content {
         Content::Alerts(alerts) => format!("rule/{}/{}", alerts.rule, alerts.episode),
-        Content::Undelivered { .. } | Content::Digest(_) | Content::Test => format!("message/{}", rendered.id),
+        Content::Undelivered { .. } | Content::Digest(_) | Content::Test | Content::QuotaWarning(_) => {
+            format!("message/{}", rendered.id)
+        }
     };
     let key = format!("{}/{of}", rendered.cluster());
     let is_fit = key.len() <= MOST_DEDUP_KEY && !key.contains(char::is_control);

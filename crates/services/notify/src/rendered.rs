@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use tokio::time::Instant;
-use tollgate_alerts::{Content, Message};
+use tollgate_alerts::{Content, Message, QuotaWarning};
 
 /// A notification and its rendered text.
 #[derive(Clone, Debug)]
@@ -60,6 +60,7 @@ pub(super) fn kind(content: &Content) -> &'static str {
         Content::Undelivered { .. } => "undelivered",
         Content::Digest(_) => "digest",
         Content::Test => "test",
+        Content::QuotaWarning(_) => QuotaWarning::RULE,
     }
 }
 

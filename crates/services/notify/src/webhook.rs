@@ -7,7 +7,7 @@
 //! | `version` | 1 |
 //! | `id` | Unique in the cluster, and the same on every attempt. Also sent as `Idempotency-Key` |
 //! | `receiver` | `webhook` |
-//! | `kind` | `alerts`, `undelivered`, `digest` or `test` |
+//! | `kind` | `alerts`, `undelivered`, `digest`, `quota_warning` or `test` |
 //! | `at_ms` | Creation time, in Unix milliseconds |
 //! | `may_be_repeat` | Whether an earlier attempt may have arrived |
 //! | `severity` | `info`, `warning`, `error` or `critical` |
@@ -16,6 +16,7 @@
 //! | `runbook` | For kind `alerts`: the runbook section to follow |
 //! | `undelivered` | For kind `undelivered`: `receiver`, `rule` (null for a digest), `reason` |
 //! | `digest` | For kind `digest`: `day`, `rules` (each with `rule`, `fired` and `firing`), `undelivered` |
+//! | `quota_warning` | For that kind: `labels`, `percent`, `used`, `quota`, `unit`, `at_ms`, `until_ms` |
 //!
 //! `status` is `firing`, `resolved` or `flapping`. `episode` stays the same from the first alert, which fired at
 //! `since_ms`, until all are resolved. Each entry of `alerts` has `labels`, `signal`, `value` (null if not finite),
@@ -106,6 +107,7 @@ fn body(rendered: &RenderedMessage) -> Value {
         }
         Content::Digest(digest) => of_digest(digest),
         Content::Test => Value::Object(Map::new()),
+        Content::QuotaWarning(warning) => json!({"quota_warning": warning}),
     };
 
     if let (Value::Object(body), Value::Object(rest)) = (&mut body, rest) {

@@ -92,18 +92,18 @@ impl<'a> Items<'a> {
             let decided = node.router().acquire_in(self.region, &request).await;
 
             // The denial of several items is not final, because a smaller group follows.
-            if let (Some(observe), Ok(verdict)) = (self.observer, &decided)
+            if let Ok(verdict) = &decided
                 && (verdict.allowed || group.len() == 1)
             {
-                observe(&request, verdict, group.len() as u64);
+                verdict.view(|verdict| node.meter().count(&request, verdict));
+                self.observer.into_iter().for_each(|observe| observe(&request, verdict, group.len() as u64));
             }
             self.is_degraded |= decided.as_ref().is_ok_and(|verdict| verdict.degraded);
             let (is_single, wait) = (group.len() == 1, decided.as_ref().ok().and_then(retry_after));
             let never_fits = matches!(decided, Err(AcquireError::NeverFits { .. }));
             match decided {
                 Ok(verdict) if verdict.allowed => {
-                    let permit =
-                        verdict.holds_permit().then(|| node.reservation(&verdict, Costs::new(Some(costs.0), &costs.1)));
+                    let permit = verdict.holds_permit().then(|| node.recorded_reservation(&verdict, &request));
                     self.permits.extend(permit);
                     self.grant(&group);
                     (capacity, is_contended) = (Capacity::of(&verdict, self.request), false);

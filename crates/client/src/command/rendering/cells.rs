@@ -11,7 +11,7 @@ pub(super) fn pairs<V: std::fmt::Display>(labels: &BTreeMap<String, V>) -> Strin
     pairs.join(" ")
 }
 
-pub(super) fn or_nothing(text: String) -> String {
+pub(crate) fn or_nothing(text: String) -> String {
     if text.is_empty() { NOTHING.to_owned() } else { text }
 }
 

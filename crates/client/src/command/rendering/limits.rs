@@ -56,7 +56,7 @@ fn rate(limit: &LimitDocument) -> String {
 }
 
 /// Names the fields by which the limit treats some requests differently.
-fn relations(limit: &LimitDocument) -> [Option<String>; 5] {
+fn relations(limit: &LimitDocument) -> [Option<String>; 7] {
     let exceptions: Vec<_> = limit.exceptions().iter().map(pairs).collect();
     let except = (!exceptions.is_empty()).then(|| format!("except {}", exceptions.join(" or ")));
     let replaces = (!limit.replaced().is_empty()).then(|| format!("replaces {}", limit.replaced().join(" ")));
@@ -64,7 +64,10 @@ fn relations(limit: &LimitDocument) -> [Option<String>; 5] {
     let anchor = limit.anchor.as_ref().map(|label| format!("months from {label}"));
     let durations: Vec<_> = limit.lockouts().iter().map(ToString::to_string).collect();
     let lockout = (!durations.is_empty()).then(|| format!("lockout {}", durations.join(" ")));
-    [except, replaces, rate_by, anchor, lockout]
+    let record = (limit.record == Some(true)).then(|| "recorded".to_owned());
+    let percentages: Vec<_> = limit.warning_percentages().iter().map(|percentage| format!("{percentage}%")).collect();
+    let warn_at = (!percentages.is_empty()).then(|| format!("warns at {}", percentages.join(" ")));
+    [except, replaces, rate_by, anchor, lockout, record, warn_at]
 }
 
 /// Settings that differ from the defaults.

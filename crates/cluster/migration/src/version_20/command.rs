@@ -43,7 +43,7 @@ frozen_enum! {
         LiveCommand::Found { identity, sharing: Sharing::SinceFounding, version: PREVIOUS_VERSION } => {
             Command::FoundShared(identity)
         }
-        LiveCommand::Found { .. } => return None,
+        LiveCommand::Found { .. } | LiveCommand::Warn { .. } => return None,
         LiveCommand::Change(id, change) => Command::Change(id, Box::new(Change::down(change)?)),
     }
 }

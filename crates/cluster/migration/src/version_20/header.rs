@@ -42,7 +42,7 @@ impl Frozen for Header {
 
 impl Serialize for Header {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let live::Header { version: _, identity, topology, sharing, history, pause } = &self.0;
+        let live::Header { version: _, identity, topology, sharing, history, pause, last_warning: _ } = &self.0;
         match (identity, pause) {
             (None, _) => (EMPTY,).serialize(serializer),
             (Some(identity), None) => (WITH_HISTORY, identity, topology, sharing, history).serialize(serializer),
@@ -80,6 +80,7 @@ impl<'de> Visitor<'de> for HeaderVisitor {
             sharing: if tag >= WITH_SHARING { next(&mut fields)? } else { Sharing::Off },
             history: if tag >= WITH_HISTORY { next(&mut fields)? } else { History::default() },
             pause: if tag >= WITH_PAUSE { Some(next(&mut fields)?) } else { None },
+            last_warning: None,
         }))
     }
 }

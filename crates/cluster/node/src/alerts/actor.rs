@@ -16,7 +16,7 @@ mod deliveries;
 mod writes;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -47,6 +47,8 @@ use crate::alerts::delivery_attempt::ATTEMPT_ENDED_MS;
 use crate::alerts::ledger::LedgerClock;
 use crate::alerts::relay::RelaySearch;
 use crate::alerts::samples::{QueuedSample, Samples};
+use crate::alerts::warnings::{WarningQueue, WarningTransfer};
+use crate::meter::Meter;
 
 /// Interval between rule evaluations.
 const TICK: Duration = Duration::from_secs(1);
@@ -73,6 +75,9 @@ pub(crate) struct AlertArgs {
     pub(crate) samples: Arc<Samples>,
     pub(crate) router: Arc<Router>,
     pub(crate) budget_holds: Arc<BudgetHolds>,
+    pub(crate) meter: Arc<Meter>,
+    /// Set once the node has started.
+    pub(crate) warning_queue: Arc<OnceLock<Weak<dyn WarningQueue>>>,
     pub(crate) attempts: Attempts,
     pub(crate) options: watch::Receiver<AlertOptions>,
     pub(crate) environment: Environment,
@@ -89,6 +94,8 @@ pub(crate) struct AlertState {
     busy_receivers: BTreeSet<String>,
     /// Runs while this node leads without receivers of its own.
     search: RelaySearch,
+    /// The latest transfer of quota warnings.
+    transfer: Option<JoinHandle<()>>,
 }
 
 /// Evaluation state for one leadership of the metadata group.
@@ -135,6 +142,7 @@ impl Actor for AlertActor {
             entries: 0,
             busy_receivers: BTreeSet::new(),
             search: RelaySearch::default(),
+            transfer: None,
         })
     }
 
@@ -165,7 +173,23 @@ impl AlertState {
         self.route_samples();
         self.survey_budgets();
         self.evaluate();
+        self.transfer_warnings();
         self.deliver();
+    }
+
+    /// Starts moving the queued quota warnings to the outbox, unless that is under way.
+    fn transfer_warnings(&mut self) {
+        let is_idle = self.transfer.as_ref().is_none_or(JoinHandle::is_finished);
+        if let Some(Evaluation { leadership, clock, options, .. }) = &self.evaluation
+            && is_idle
+            && !self.is_paused()
+            && self.args.router.limits().iter().any(|(_, limit)| !limit.warn_at.is_empty())
+            && let Some(queue) = self.args.warning_queue.get().and_then(Weak::upgrade)
+        {
+            let (group, clock, policy) = (Arc::clone(&self.args.group), clock.clone(), options.policy.clone());
+            let transfer = WarningTransfer { queue, group, leadership: *leadership, clock, policy };
+            self.transfer = Some(tokio::spawn(transfer.run()));
+        }
     }
 
     fn is_paused(&self) -> bool {
@@ -280,7 +304,7 @@ impl AlertState {
         let (values, buckets) = last.map(|SurveyResult { values, next }| (values, next)).unzip();
         evaluation.budgets = values;
 
-        let AlertArgs { group, router, peers, view, budget_holds, .. } = &self.args;
+        let AlertArgs { group, router, peers, view, budget_holds, meter, .. } = &self.args;
         let rules = evaluation.options.rules.iter().filter(|rule| rule.signal == Signal::BudgetUsed);
         let Some(threshold) = rules.map(|rule| rule.fire).reduce(f64::min) else { return };
         let mut firing = BTreeMap::new();
@@ -306,6 +330,7 @@ impl AlertState {
                 router: Arc::clone(router),
                 peers: Arc::clone(peers),
                 holds: Arc::clone(budget_holds),
+                meter: Arc::clone(meter),
                 nodes: view.load().nodes.keys().copied().collect(),
                 buckets: buckets.unwrap_or_default(),
                 firing,

@@ -1,8 +1,9 @@
-//! Names a budget's bucket by alert labels. They suffice to find the bucket again, also after a restart.
+//! Names a bucket by alert labels. They suffice to find the bucket again, also after a restart.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
-use tollgate_alerts::{Labels, Signal};
+use tollgate_alerts::{Labels, QuotaWarning, Signal};
 use tollgate_limiter::{BucketId, Key, Limit, LimitId, Limits, Matched, Region};
 use tollgate_metadata::view::View;
 use tollgate_text::redact;
@@ -14,12 +15,13 @@ const PREFIX: &str = "prefix";
 const HIDDEN_KEY: &str = "bucket_key";
 
 /// Alert labels with a meaning of their own. A request's label of such a name gets [`ESCAPE`] in front.
-const RESERVED: [&str; 8] = [LIMIT, PREFIX, HIDDEN_KEY, Signal::LABEL, "node", "alertname", "severity", "cluster"];
+const RESERVED: [&str; 9] =
+    [QuotaWarning::PERCENT_LABEL, LIMIT, PREFIX, HIDDEN_KEY, Signal::LABEL, "node", "alertname", "severity", "cluster"];
 const ESCAPE: &str = "label_";
 
 /// Returns the limit's name, the prefix, the values of `by` and `rate_by`, the labels that must match a single value, and the
 /// `region` of a regional limit.
-pub(super) fn labels_of<'a>(
+pub(crate) fn labels_of<'a>(
     id: LimitId,
     limit: &Limit,
     region: &str,
@@ -38,8 +40,7 @@ pub(super) fn labels_of<'a>(
         }
     }
     for (name, value) in limit.groupings().filter_map(|by| Some((escaped(by.label), by.value(&label)?))) {
-        // Budgets are checked after LLM calls.
-        let shown = redact("llm/", &name, &value, true);
+        let shown = shown_value(limit, &name, &value);
         if shown != value {
             labels.insert(HIDDEN_KEY.to_owned(), format!("{:032x}", limit.key_with_id(id, prefix, &label).bits()));
         }
@@ -48,6 +49,12 @@ pub(super) fn labels_of<'a>(
     let plan = limit.rate_by.as_ref().filter(|by| !limit.counts_by(&by.label));
     labels.extend(plan.and_then(|by| Some((escaped(&by.label), label(&by.label)?.to_owned()))));
     labels
+}
+
+/// Returns the value of a label as notifications and reports show it. A secret becomes its hash.
+pub fn shown_value<'a>(limit: &Limit, name: &str, value: &'a str) -> Cow<'a, str> {
+    let is_of_llm = limit.is_budget() || limit.selectors.iter().any(|it| it.label == "endpoint" && it.takes("llm/"));
+    redact(if is_of_llm { "llm/" } else { "" }, name, value, true)
 }
 
 /// Returns the bucket with these labels, or `None` if its budget was deleted or is keyed differently.

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use tollgate_alerts::{Labels, Values};
-use tollgate_limiter::{BucketStatus, Key};
+use tollgate_limiter::{BucketStatus, Matched};
 use tollgate_metadata::view::View;
 use tollgate_peers::messaging::client::Peers;
 use tollgate_peers::messaging::wire::Request;
@@ -18,6 +18,7 @@ use tollgate_router::router::Router;
 
 use super::budget_holds::BudgetHolds;
 use super::budget_labels::bucket_of;
+use crate::meter::Meter;
 
 /// Maximum concurrent bucket reads, which leaves the shards' queues to requests.
 const CONCURRENT_READS: usize = 64;
@@ -34,6 +35,7 @@ pub(super) struct BudgetSurvey {
     pub(super) view: Arc<View>,
     pub(super) peers: Arc<Peers>,
     pub(super) holds: Arc<BudgetHolds>,
+    pub(super) meter: Arc<Meter>,
     pub(super) nodes: Vec<NodeId>,
     /// The buckets that the previous survey selected.
     pub(super) buckets: BTreeSet<Labels>,
@@ -54,7 +56,7 @@ pub(super) struct SurveyResult {
 
 struct Reading<'a> {
     labels: &'a Labels,
-    key: Key,
+    matched: Matched,
     status: Option<BucketStatus>,
 }
 
@@ -71,7 +73,9 @@ impl BudgetSurvey {
         // Only a bucket that would fire is worth a query to the job groups. A provider batch may end meanwhile, so
         // the bucket is read again afterwards.
         let is_high = |bucket: &&Reading<'_>| {
-            bucket.status.is_some_and(|status| percent(bucket.labels, status, 0) > self.threshold)
+            let warns_at = bucket.matched.limit.warn_at.first().map_or(f64::INFINITY, |lowest| f64::from(*lowest));
+            let percent = bucket.status.map(|status| percent(bucket.labels, status, 0));
+            percent.is_some_and(|percent| percent > self.threshold || percent >= warns_at)
         };
         let high: Vec<_> = statuses.iter().filter(is_high).collect();
         let in_batches = self.held_by_provider_batches(&high).await;
@@ -79,7 +83,7 @@ impl BudgetSurvey {
         let later: BTreeMap<_, _> = later.into_iter().map(|bucket| (bucket.labels, bucket.status)).collect();
 
         let mut surveyed = SurveyResult::default();
-        for Reading { labels, status, .. } in statuses {
+        for Reading { labels, matched, status } in statuses {
             let value = status.filter(|_| is_complete).and_then(|status| match later.get(labels) {
                 None => Some(percent(labels, status, 0)),
                 Some(later) => {
@@ -87,6 +91,9 @@ impl BudgetSurvey {
                     Some(without_batches.min(spent_percent((*later)?, 0, 0.0)))
                 }
             });
+            if let Some((status, value)) = status.zip(value).filter(|_| held.contains_key(labels)) {
+                self.meter.watch_budget(&matched, labels, status, value);
+            }
             if value.is_none_or(|value| value > self.threshold) && surveyed.next.len() < MAX_PENDING {
                 surveyed.next.insert(labels.clone());
             }
@@ -105,7 +112,7 @@ impl BudgetSurvey {
         for chunk in buckets.chunks(CONCURRENT_READS) {
             let reads: Vec<_> = chunk.iter().map(|(_, matched)| self.router.peek(matched.clone())).collect();
             for ((labels, matched), status) in chunk.iter().zip(join_all(reads).await) {
-                readings.push(Reading { labels, key: matched.bucket.key, status: status.ok().flatten() });
+                readings.push(Reading { labels, matched: matched.clone(), status: status.ok().flatten() });
             }
         }
         readings
@@ -114,7 +121,7 @@ impl BudgetSurvey {
     /// Returns the units that provider batches hold in each bucket, or nothing if a job group does not respond.
     async fn held_by_provider_batches<'a>(&self, buckets: &[&Reading<'a>]) -> BTreeMap<&'a Labels, u64> {
         let Some(batches) = self.holds.provider_batches.get().and_then(Weak::upgrade) else { return BTreeMap::new() };
-        let keys: Vec<_> = buckets.iter().map(|bucket| bucket.key).collect();
+        let keys: Vec<_> = buckets.iter().map(|bucket| bucket.matched.bucket.key).collect();
         let held = batches.held(&keys).await.unwrap_or_default();
         buckets.iter().map(|bucket| bucket.labels).zip(held).collect()
     }

@@ -10,3 +10,4 @@ pub(crate) mod ledger;
 pub(crate) mod relay;
 pub(crate) mod samples;
 pub(crate) mod test_messages;
+pub(crate) mod warnings;

@@ -1,7 +1,7 @@
 //! Builds the components that a node's actors and router share.
 
-use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -32,9 +32,11 @@ use crate::alerts::attempts::Attempts;
 use crate::alerts::budget_holds::BudgetHolds;
 use crate::alerts::relay::RelayService;
 use crate::alerts::samples::Samples;
+use crate::alerts::warnings::WarningQueue;
 use crate::backup::exports::Exports;
 use crate::jobs::leader::JobLeaders;
 use crate::metadata::actor::{MetaArgs, MetadataPublisher};
+use crate::meter::Meter;
 use crate::node::dispatcher::LocalServices;
 use crate::node::fixed_settings::FixedSettings;
 use crate::node::hosting::GroupHost;
@@ -58,6 +60,7 @@ pub(crate) struct Components {
     pub(crate) memory_cap: Budget,
     pub(crate) samples: Arc<Samples>,
     pub(crate) budget_holds: Arc<BudgetHolds>,
+    pub(crate) warning_queue: Arc<OnceLock<Weak<dyn WarningQueue>>>,
     pub(crate) attempts: Attempts,
     pub(crate) release_queue: Arc<ReleaseQueue>,
     /// The job groups that this node leads.
@@ -110,6 +113,7 @@ impl Components {
             memory_cap,
             samples: Arc::default(),
             budget_holds: Arc::new(BudgetHolds::new(options.location.region.clone().unwrap_or_default())),
+            warning_queue: Arc::default(),
             attempts: Attempts::default(),
             release_queue: Arc::default(),
             jobs: Arc::default(),
@@ -166,6 +170,8 @@ impl Components {
             attempts: self.attempts.clone(),
             router: Arc::clone(router),
             budget_holds: Arc::clone(&self.budget_holds),
+            meter: Arc::new(Meter::new(Arc::clone(router), Arc::clone(&hosting.environment.clock))),
+            warning_queue: Arc::clone(&self.warning_queue),
             options: options.subscribe(),
             census: Arc::clone(&hosting.census),
             environment: hosting.environment.clone(),

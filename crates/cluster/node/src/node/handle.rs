@@ -25,8 +25,8 @@ mod status;
 mod tokens;
 mod upgrade;
 
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -73,10 +73,12 @@ use crate::alerts::attempts::Attempts;
 use crate::alerts::budget_holds::BudgetHolds;
 use crate::alerts::samples::Samples;
 use crate::alerts::test_messages::ReceiverTests;
+use crate::alerts::warnings::WarningQueue;
 use crate::backup::attempts::BackupAttempt;
 use crate::backup::exports::Exports;
 use crate::jobs::leader::JobLeaders;
 use crate::metadata::msg::MetaMsg;
+use crate::meter::{Meter, RecordedUnits};
 use crate::node::change_client::ChangeClient;
 use crate::node::dispatcher::RpcDispatcher;
 use crate::node::file_status::FileStatus;
@@ -131,6 +133,8 @@ pub struct Node {
     inboxes: Arc<[Arc<Inbox>]>,
     samples: Arc<Samples>,
     budget_holds: Arc<BudgetHolds>,
+    meter: Arc<Meter>,
+    warning_queue: Arc<OnceLock<Weak<dyn WarningQueue>>>,
     attempts: Attempts,
     alerts: watch::Sender<AlertOptions>,
     receiver_tests: ReceiverTests,
@@ -168,6 +172,24 @@ impl Node {
         self.sign(&verdict.reservation(self.environment.entropy.bits(), costs))
     }
 
+    /// Like [`Node::reservation`], for a verdict that the [meter](Node::meter) has counted.
+    pub fn recorded_reservation(&self, verdict: &Verdict, request: &Request<'_>) -> String {
+        let recorded = self.meter.recorded(request, verdict);
+        if recorded.is_empty() {
+            return self.reservation(verdict, request.costs);
+        }
+        self.sign(&(verdict.reservation(self.environment.entropy.bits(), request.costs), recorded))
+    }
+
+    fn read_reservation(&self, token: &str) -> Option<(Reservation, RecordedUnits)> {
+        self.verify(token).map(|reservation| (reservation, RecordedUnits::default())).or_else(|| self.verify(token))
+    }
+
+    /// Returns the meter, which counts decisions for `record` and `warn_at`.
+    pub fn meter(&self) -> &Meter {
+        &self.meter
+    }
+
     /// Settles a reservation once, refunding or charging the difference from `actuals`.
     ///
     /// Returns one result per unit, requests first. A unit that `actuals` omits is spent as reserved.
@@ -175,15 +197,19 @@ impl Node {
     /// # Errors
     /// Fails if the token is unknown, already settled or expired, or if a shard cannot commit.
     pub async fn settle(&self, token: &str, actuals: Costs<'_>) -> Result<Vec<Settled>, SettleReservationError> {
-        let reservation = self.verify::<Reservation>(token).or_else(|| {
+        let reservation = self.read_reservation(token).or_else(|| {
             let converted = tollgate_migration::convert_reservation(token, &self.signing_key)?;
-            tollgate_raft::codec::decode(&converted).ok()
+            tollgate_raft::codec::decode(&converted).ok().zip(Some(RecordedUnits::default()))
         });
-        let reservation = reservation.ok_or(SettleReservationError::Unknown)?;
+        let (reservation, recorded) = reservation.ok_or(SettleReservationError::Unknown)?;
 
         // A separate task, so that a client disconnect cannot leave the reservation partly settled.
         let (router, spent) = (Arc::clone(&self.router), reservation.spent(actuals));
-        let settling = tokio::spawn(async move { router.settle(&reservation, &spent).await });
+        let (meter, corrections) = (Arc::clone(&self.meter), Vec::from_iter(recorded.corrections(actuals)));
+        let settling =
+            tokio::spawn(
+                async move { router.settle(&reservation, &spent).await.inspect(|_| meter.correct(corrections)) },
+            );
         settling.await.unwrap_or(Err(SettleReservationError::Unavailable))
     }
 
@@ -192,7 +218,7 @@ impl Node {
     /// # Errors
     /// Fails if the token is unknown, a permit has expired or been released, or a shard cannot commit.
     pub async fn renew(&self, token: &str) -> Result<Duration, RenewError> {
-        self.router.renew(&self.verify(token).ok_or(RenewError::Unknown)?).await
+        self.router.renew(&self.read_reservation(token).ok_or(RenewError::Unknown)?.0).await
     }
 
     pub(crate) fn identity(&self) -> &Identity {

@@ -3,12 +3,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
+use tollgate_alerts::QuotaWarning;
 use tollgate_jobs::Change;
 use tollgate_jobs::query::{Found, Query};
 use tollgate_ledger::{
     LedgerBatch, LedgerFound, LedgerQuery, Outbox, PinId, ResponsePin, SpendAmount, SpendLabels, SpendQuery, SpendRow,
+    UsageAmount, UsageBatch, UsageKey, UsagePage, UsageQuery,
 };
 
+use crate::alerts::warnings::WarningQueue;
 use crate::{JobError, Node};
 
 const GROUP: u8 = 0;
@@ -57,6 +61,33 @@ impl Node {
         }
         Ok(())
     }
+
+    /// Like [`Node::record_spend_once`], for the corrections of recorded usage.
+    ///
+    /// # Errors
+    /// Fails if a commit is not confirmed.
+    pub async fn record_usage_once(&self, id: u128, usage: Vec<(UsageKey, UsageAmount)>) -> Result<(), LedgerError> {
+        // The spend of the same calls has the writer `id`.
+        for batch in UsageBatch::seal((!id, &mut 0), usage, []) {
+            self.jobs().change(GROUP, Change::RecordUsage(batch)).await?;
+        }
+        Ok(())
+    }
+}
+
+impl WarningQueue for Node {
+    fn oldest(&self, is_confirmed: bool) -> BoxFuture<'_, Option<Vec<(u64, QuotaWarning)>>> {
+        Box::pin(async move {
+            match self.jobs().query(GROUP, Query::Ledger(LedgerQuery::Warnings { is_confirmed })).await {
+                Ok(Found::Ledger(LedgerFound::Warnings(warnings))) => Some(warnings),
+                _ => None,
+            }
+        })
+    }
+
+    fn drop_through(&self, last: u64) -> BoxFuture<'_, Option<()>> {
+        Box::pin(async move { self.jobs().change(GROUP, Change::DropWarnings(last)).await.ok().map(drop) })
+    }
 }
 
 pub(super) struct LedgerClient {
@@ -75,6 +106,18 @@ impl LedgerClient {
     pub(super) async fn commit(&self, batch: LedgerBatch) -> Result<(), LedgerError> {
         self.node.jobs().change(GROUP, Change::Ledger(batch)).await?;
         Ok(())
+    }
+
+    pub(super) async fn commit_usage(&self, batch: UsageBatch) -> Result<(), LedgerError> {
+        self.node.jobs().change(GROUP, Change::RecordUsage(batch)).await?;
+        Ok(())
+    }
+
+    pub(super) async fn usage(&self, query: &UsageQuery) -> Result<UsagePage, LedgerError> {
+        match self.query(LedgerQuery::Usage(Box::new(query.clone()))).await? {
+            LedgerFound::Usage(page) if page.version >= query.version => Ok(page),
+            _ => Err(LedgerError::Unavailable),
+        }
     }
 
     pub(super) async fn report(&self, query: &SpendQuery) -> Result<Vec<SpendRow>, LedgerError> {

@@ -24,13 +24,13 @@ use crate::spend_ledger::client::{LedgerClient, LedgerError};
 /// How long entries accumulate if no caller waits for them.
 const LINGER: Duration = Duration::from_millis(100);
 
-const RETRY_DELAY: Duration = Duration::from_millis(200);
+pub(super) const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// The longest delay that a commit adds to an LLM call.
 const CALL_WAIT: Duration = Duration::from_secs(1);
 
 /// How long a report waits for this node's entries. Covers an election.
-const REPORT_WAIT: Duration = Duration::from_secs(5);
+pub(super) const REPORT_WAIT: Duration = Duration::from_secs(5);
 
 /// One process's handle to the ledger. Dropping it stops the commits.
 pub struct LedgerWriter {

@@ -15,8 +15,8 @@ use crate::verdict::AcquireError;
 const MAX_CHARGE_ATTEMPTS: u32 = 10;
 
 impl Router {
-    /// Charges a bucket for units admitted outside Tollgate, up to its remaining units.
-    pub fn charge(&self, matched: Matched, units: u64) -> BoxFuture<'_, Result<(), AcquireError>> {
+    /// Charges a bucket for units that were admitted without it, up to its remaining units. Returns the charged units.
+    pub fn charge(&self, matched: Matched, units: u64) -> BoxFuture<'_, Result<u64, AcquireError>> {
         Box::pin(async move { self.charge_remaining(matched, |status| units.min(status.remaining)).await })
     }
 
@@ -24,7 +24,7 @@ impl Router {
     pub fn charge_up_to(&self, matched: Matched, usage: u64) -> BoxFuture<'_, Result<(), AcquireError>> {
         Box::pin(async move {
             let more = |status: &BucketStatus| usage.saturating_sub(status.limit.saturating_sub(status.remaining));
-            self.charge_remaining(matched, |status| more(status).min(status.remaining)).await
+            self.charge_remaining(matched, |status| more(status).min(status.remaining)).await.map(drop)
         })
     }
 
@@ -32,13 +32,13 @@ impl Router {
         &self,
         matched: Matched,
         units: impl Fn(&BucketStatus) -> u64,
-    ) -> Result<(), AcquireError> {
+    ) -> Result<u64, AcquireError> {
         // An acquire is all-or-nothing, so retry if concurrent requests take units after the peek.
         for _attempt in 0..MAX_CHARGE_ATTEMPTS {
             let status = self.peek(Matched { cost: 0, ..matched.clone() }).await?;
             let cost = status.as_ref().map_or(0, &units);
             if cost == 0 {
-                return Ok(());
+                return Ok(0);
             }
             let part = Matched { cost, ..matched.clone() };
             let options =
@@ -48,7 +48,7 @@ impl Router {
                 return Err(AcquireError::Unavailable);
             }
             if result.passes() {
-                return Ok(());
+                return Ok(if result.allows() { cost } else { 0 });
             }
         }
         Err(AcquireError::Overdue)

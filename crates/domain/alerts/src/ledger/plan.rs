@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::{Ledger, Standing, Told, Waiting};
 use crate::message::{Alerts, Content, MOST_NAMED, Message, Named, Status};
-use crate::{Policy, Rule, Severity, Signal, Subject};
+use crate::{Policy, QuotaWarning, Rule, Severity, Signal, Subject};
 
 /// Minimum delay before a receiver is notified of additional alerts of the same rule, in milliseconds.
 pub(super) const GROUP_INTERVAL_MS: i64 = 5 * 60_000;
@@ -15,6 +15,9 @@ pub(super) const REPEAT_INTERVAL_MS: i64 = 4 * 60 * 60_000;
 
 /// Maximum pending messages per receiver. Further messages are deferred, the least urgent longest.
 pub(super) const MAX_WAITING: usize = 1_000;
+
+/// Warnings fill at most this much of a receiver's outbox, which leaves room for alerts.
+const MAX_WAITING_WARNINGS: usize = MAX_WAITING / 2;
 
 /// Minimum interval between notices about the same failing receiver, in milliseconds.
 const TOLD_AGAIN_AFTER_MS: i64 = 60 * 60_000;
@@ -50,13 +53,44 @@ impl Ledger {
         self.with_room(messages)
     }
 
-    /// Returns the messages that fit in their receiver's outbox. Earlier messages take precedence.
+    /// Returns how many of the leading warnings fit in the outbox, and their messages. A silenced warning has none.
     #[must_use]
-    pub fn with_room(&self, messages: Vec<Message>) -> Vec<Message> {
-        let mut waiting: BTreeMap<String, usize> = BTreeMap::new();
+    pub fn plan_warnings<'a>(
+        &self,
+        warnings: impl Iterator<Item = &'a QuotaWarning>,
+        policy: &Policy,
+        at_ms: i64,
+    ) -> (usize, Vec<Message>) {
+        let (hidden, mut waiting) = (self.suppressions_at(at_ms), self.waiting_by_receiver());
+        let (mut planned, mut messages) = (0, Vec::new());
+        for warning in warnings {
+            let subject = Subject { rule: QuotaWarning::RULE.to_owned(), labels: warning.routing_labels() };
+            let mut receivers = policy.receivers_of_warning(&subject.labels);
+            receivers.retain(|_| !hidden.is_hidden(&subject, QuotaWarning::SEVERITY));
+            if receivers.iter().any(|receiver| waiting.get(receiver) >= Some(&MAX_WAITING_WARNINGS)) {
+                break;
+            }
+            planned += 1;
+            for receiver in receivers {
+                *waiting.entry(receiver.clone()).or_default() += 1;
+                messages.push(Message { receiver, at_ms, content: Content::QuotaWarning(warning.clone()) });
+            }
+        }
+        (planned, messages)
+    }
+
+    fn waiting_by_receiver(&self) -> BTreeMap<String, usize> {
+        let mut waiting = BTreeMap::new();
         for Waiting { message, .. } in self.outbox.values() {
             *waiting.entry(message.receiver.clone()).or_default() += 1;
         }
+        waiting
+    }
+
+    /// Returns the messages that fit in their receiver's outbox. Earlier messages take precedence.
+    #[must_use]
+    pub fn with_room(&self, messages: Vec<Message>) -> Vec<Message> {
+        let mut waiting = self.waiting_by_receiver();
         let has_room = |message: &Message| {
             let waiting = waiting.entry(message.receiver.clone()).or_default();
             *waiting += 1;

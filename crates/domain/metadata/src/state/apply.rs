@@ -21,6 +21,12 @@ impl ClusterState {
             Command::Change(id, change) => self.change_once(*id, change),
             Command::Forget(node) => self.forget(*node),
             Command::Alerts(entry) => Applied::Alerts(self.alerts.apply(entry)),
+            Command::Warn { after, .. } if *after != self.header.last_warning => Applied::Superseded,
+            Command::Warn { last, messages, .. } => {
+                self.header.last_warning = Some(*last);
+                self.alerts.write(messages);
+                Applied::Done
+            }
         };
         if staying.is_some_and(|before| before != self.staying()) {
             self.replan();

@@ -5,7 +5,7 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use tollgate_alerts::{Applied as AlertsApplied, Entry, Silence};
+use tollgate_alerts::{Applied as AlertsApplied, Entry, Message, Silence, WarningId};
 use tollgate_auth::Token;
 use tollgate_limiter::{Limit, LimitName, Planted};
 
@@ -31,6 +31,8 @@ pub enum Command {
     Forget(NodeId),
     /// Updates the alert ledger.
     Alerts(Box<Entry>),
+    /// Adds the messages of the quota warnings up to `last` to the outbox, unless another follows `after` already.
+    Warn { after: Option<WarningId>, last: WarningId, messages: Vec<Message> },
 }
 
 impl Command {
@@ -44,7 +46,7 @@ impl Command {
         match self {
             Self::Found { version, .. } => Some(*version),
             Self::Change(_, change) => change.version(),
-            Self::Forget(_) | Self::Alerts(_) => None,
+            Self::Forget(_) | Self::Alerts(_) | Self::Warn { .. } => None,
         }
     }
 }
@@ -203,6 +205,7 @@ impl fmt::Display for Command {
             Self::Change(_, change) => write!(f, "{change}"),
             Self::Forget(node) => write!(f, "forget node {node}"),
             Self::Alerts(_) => f.write_str("update the alert ledger"),
+            Self::Warn { .. } => f.write_str("queue quota warnings"),
         }
     }
 }

@@ -157,6 +157,11 @@ impl ClusterState {
         self.files.names(node)
     }
 
+    /// Returns the limit names in the configuration files of all nodes.
+    pub fn names_in_files(&self) -> impl Iterator<Item = &LimitName> {
+        self.files.all_limits().map(|limit| &limit.name)
+    }
+
     /// Returns whether any node's configuration file matches the limit's current definition.
     pub fn is_from_file(&self, limit: &Limit) -> bool {
         self.files.define(limit)

@@ -113,6 +113,7 @@ fn says(message: &Message) -> &'static str {
         Content::Undelivered { .. } => "undelivered",
         Content::Digest(_) => "digest",
         Content::Test => "test",
+        Content::QuotaWarning(_) => tollgate_alerts::QuotaWarning::RULE,
     }
 }
 

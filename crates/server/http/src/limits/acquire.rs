@@ -9,7 +9,7 @@ use serde_json::value::RawValue;
 use tollgate_api::{
     AcquireManyRequest, AcquireRequest, FieldError, MAX_REQUESTS, Problem, SliceAnswer, frames, parse_json,
 };
-use tollgate_api_service::{ApiService, Permissions, costs_of};
+use tollgate_api_service::{ApiService, Permissions, to_decide};
 use tollgate_node::Slice;
 
 use crate::access::refusal;
@@ -95,7 +95,10 @@ async fn parse_and_decide(exchange: &mut Exchange<'_>, body: &[u8]) -> Result<()
             let mut request = api_service.check(parse_json(body)).map_err(Problem::from)?;
             bind(&mut request).map_err(|error| refusal(&error))?;
             let verdict = api_service.acquire(permissions, &request, None).await.map_err(acquire_problem)?;
-            exchange.describe(&verdict, costs_of(&request));
+            exchange.describe(&verdict, &to_decide(None, &request, &[], None));
+            if request.is_peek() {
+                exchange.renderer.describe_usage();
+            }
             exchange.renderer.document.slice =
                 api_service.slice(permissions, &request, &verdict).await.map(slice_answer);
             verdict.view(|verdict| exchange.renderer.respond(verdict));

@@ -5,7 +5,6 @@ use std::collections::VecDeque;
 use axum::http::StatusCode;
 use tollgate_api::{AcquireRequest, AcquireResult, Problem, frames};
 use tollgate_api_service::{ApiService, MemoryExhausted, NotDecided, Outcome, Permissions, to_decide};
-use tollgate_limiter::Costs;
 use tollgate_node::{Request, Verdict, VerdictView};
 
 use crate::limits::plain::PlainRequests;
@@ -87,7 +86,7 @@ impl Exchange<'_> {
             }
             match outcome {
                 // Passing the verdict by value would cause a store-forwarding stall.
-                Outcome::Direct(ref verdict) => self.write_direct(place, verdict),
+                Outcome::Direct(ref verdict) => self.write_direct(place, request, verdict),
                 Outcome::Routed(decided) => self.write_routed(place, request, decided),
                 Outcome::MemoryExhausted => self.write_problem(place, memory_exhausted(MemoryExhausted)),
             }
@@ -100,30 +99,35 @@ impl Exchange<'_> {
 
     /// Fills the response document from a verdict. Includes a reservation if it holds a permit, because the client must
     /// settle to release it.
-    pub(super) fn describe(&mut self, verdict: &Verdict, costs: Costs<'_>) {
-        let reservation = verdict.holds_permit().then(|| self.api_service.node().reservation(verdict, costs));
+    pub(super) fn describe(&mut self, verdict: &Verdict, request: &Request<'_>) {
+        let reservation =
+            verdict.holds_permit().then(|| self.api_service.node().recorded_reservation(verdict, request));
         self.renderer.describe_reserved(verdict, reservation);
     }
 
     #[inline]
-    fn write_direct(&mut self, place: usize, verdict: &VerdictView<'_>) {
-        if self.format != Format::Frame || write_compact_result(&mut self.renderer.response.body, verdict).is_none() {
+    fn write_direct(&mut self, place: usize, request: &Request<'_>, verdict: &VerdictView<'_>) {
+        let may_be_compact = self.format == Format::Frame && !request.is_peek();
+        if !may_be_compact || write_compact_result(&mut self.renderer.response.body, verdict).is_none() {
             self.renderer.describe(verdict);
-            self.write_document(place, verdict);
+            self.write_document(place, request, verdict);
         }
     }
 
     fn write_routed(&mut self, place: usize, request: &Request<'_>, decided: Result<Verdict, NotDecided>) {
         match decided {
             Ok(verdict) => {
-                self.describe(&verdict, request.costs);
-                verdict.view(|verdict| self.write_document(place, &verdict));
+                self.describe(&verdict, request);
+                verdict.view(|verdict| self.write_document(place, request, &verdict));
             }
             Err(error) => self.write_problem(place, acquire_problem(error)),
         }
     }
 
-    fn write_document(&mut self, place: usize, verdict: &VerdictView<'_>) {
+    fn write_document(&mut self, place: usize, request: &Request<'_>, verdict: &VerdictView<'_>) {
+        if request.is_peek() {
+            self.renderer.describe_usage();
+        }
         let Renderer { response, document } = self.renderer;
         match self.format {
             Format::Single => self.renderer.respond(*verdict),

@@ -11,7 +11,9 @@ use futures::FutureExt;
 use tollgate_api::{FieldError, LimitDocument, LimitList, Problem};
 use tollgate_api_service::{ApiService, Permissions};
 use tollgate_config::{document_from_limit, limit_from_document};
-use tollgate_limit_spec::{check_meaning, check_replaces, completed_edit, doubts, is_whole_definition};
+use tollgate_limit_spec::{
+    check_meaning, check_replaces, check_without_ledger, completed_edit, doubts, is_whole_definition,
+};
 use tollgate_limiter::{Algorithm, Limit, LimitName, Limits};
 use tollgate_node::{ChangeError, Node};
 
@@ -79,6 +81,8 @@ pub(crate) struct Reading {
     is_whole: bool,
     /// False while the shards cannot convert a token bucket's usage to a window.
     is_finalized: bool,
+    /// False if the cluster was created without job groups.
+    has_ledger: bool,
 }
 
 impl Reading {
@@ -92,11 +96,14 @@ impl Reading {
 
     /// Reads every document as a whole definition.
     pub(crate) fn whole(node: &Node) -> Self {
-        Self { is_whole: true, is_finalized: node.is_finalized() }
+        Self { is_whole: true, is_finalized: node.is_finalized(), has_ledger: node.jobs().groups() > 0 }
     }
 
     /// Converts a document that creates or edits one of `limits`.
     pub(crate) fn limit(self, limits: &Limits, mut document: LimitDocument) -> Result<Limit, FieldError> {
+        if !self.has_ledger {
+            check_without_ledger(&document)?;
+        }
         let Some((_, present)) = limits.get(&document.name) else { return limit_from_document(&document) };
         if !self.is_finalized && matches!(present.algorithm, Algorithm::TokenBucket(_)) {
             document.algorithm.get_or_insert(tollgate_api::Algorithm::TokenBucket);

@@ -14,7 +14,7 @@ use crate::body::{Json, Raw};
 use crate::render::verdict_response;
 use crate::respond::{FullResponse, ProblemResponse, acquire_problem, problem, settle_problem};
 use axum::http::StatusCode;
-use tollgate_api_service::{ApiService, Permissions, costs_of};
+use tollgate_api_service::{ApiService, Permissions, to_decide};
 use tollgate_limiter::{Costs, Unit};
 
 /// Reserves an estimated cost.
@@ -45,7 +45,8 @@ pub(crate) async fn reserve(
         .acquire(&permissions, &request, Some(ReserveOptions { ttl, ..ReserveOptions::default() }))
         .await
         .map_err(acquire_problem)?;
-    let reservation = verdict.allowed.then(|| api_service.node().reservation(&verdict, costs_of(&request)));
+    let request = to_decide(permissions.tenant(), &request, &[], None);
+    let reservation = verdict.allowed.then(|| api_service.node().recorded_reservation(&verdict, &request));
     Ok(verdict_response(&verdict, reservation))
 }
 

@@ -20,6 +20,7 @@ use tollgate_auth::{Scope, Token};
 use tollgate_job_service::JobService;
 use tollgate_llm::TEAM_LABEL;
 
+pub(crate) use self::definition::limits_of_keys;
 use super::budget::{Holder, allowed_models};
 use crate::body::Json;
 use crate::parameters::{Name, Parameters};

@@ -1,24 +1,24 @@
 //! `GET /v1/spend`: the cluster's LLM spend, from the ledger.
 
 mod csv;
-mod days;
 
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use axum::http::header::{ACCEPT, CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use jiff::Timestamp;
+use jiff::tz::TimeZone;
 use tollgate_api::{Problem, SpendAnswer, SpendGroup};
 use tollgate_api_service::{ApiService, Permissions, TOKEN_LABEL};
 use tollgate_auth::{Scope, Token};
 use tollgate_llm::{ALLOWED_MODELS_LABEL, SpendAmount, SpendDimension, SpendQuery, SpendRow, TEAM_LABEL, USER_LABEL};
-use tollgate_llm_proxy::{LedgerError, LlmProxy, user_label};
+use tollgate_llm_proxy::{LlmProxy, user_label};
 use tollgate_text::decimal_dollars;
 
 use crate::parameters::Parameters;
+use crate::reports::{csv_headers, days, ledger_problem, wants_csv};
 use crate::respond::{ProblemResponse, bad_field, problem};
 
 /// The dimensions by name, in the order of the handler's filter parameters.
@@ -76,7 +76,7 @@ pub(crate) async fn get(
     let is_csv = wants_csv(format.as_deref(), &headers)?;
     let names: Vec<_> = by.as_deref().unwrap_or("team").split(',').map(|name| name.trim().to_owned()).collect();
     let now = Timestamp::from_millisecond(proxy.api_service().node().wall_ms()).unwrap_or_default();
-    let days = days::range(since.as_deref(), until.as_deref(), now).map_err(Problem::from)?;
+    let days = days::range(since.as_deref(), until.as_deref(), now, &TimeZone::UTC).map_err(Problem::from)?;
 
     let mut filters = visible(proxy.api_service(), &permissions, scope)?;
     let values = [team, key, user.map(user_label), model, provider, prefix];
@@ -88,23 +88,7 @@ pub(crate) async fn get(
     if !is_csv {
         return Ok(Json(report).into_response());
     }
-    let file = format!("attachment; filename=\"spend-{}-to-{}.csv\"", report.since, report.until);
-    let headers = [(CONTENT_TYPE, "text/csv; charset=utf-8"), (CONTENT_DISPOSITION, file.as_str())];
-    Ok((headers, csv::encode(&report)).into_response())
-}
-
-fn wants_csv(format: Option<&str>, headers: &HeaderMap) -> Result<bool, ProblemResponse> {
-    let accepted = headers.get(ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or_default();
-    let quality = |media_type: &str| {
-        let found = accepted.split(',').find_map(|entry| entry.trim().strip_prefix(media_type));
-        found.map_or(0.0, |rest| rest.split_once("q=").and_then(|(_, value)| value.parse().ok()).unwrap_or(1.0_f32))
-    };
-    match format {
-        None => Ok(quality("text/csv") > quality("application/json")),
-        Some("csv") => Ok(true),
-        Some("json") => Ok(false),
-        Some(_) => Err(bad_field("format", "must be `json` or `csv`")),
-    }
+    Ok((csv_headers("spend", &report.since, &report.until), csv::encode(&report)).into_response())
 }
 
 fn dimensions(names: &[String]) -> Result<Vec<SpendDimension>, ProblemResponse> {
@@ -146,15 +130,6 @@ fn visible(api_service: &ApiService, permissions: &Permissions, scope: Scope) ->
     };
     let of_labels = RECORDED_LABELS.into_iter().filter_map(|(label, by)| Some((by, vec![labels.get(label)?.clone()])));
     Ok(of_labels.chain((!prefixes.is_empty()).then_some((SpendDimension::Prefix, prefixes))).collect())
-}
-
-fn ledger_problem(error: &LedgerError) -> Problem {
-    let status = match error {
-        LedgerError::Disabled => StatusCode::CONFLICT,
-        LedgerError::TooManyRows => StatusCode::UNPROCESSABLE_ENTITY,
-        LedgerError::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
-    };
-    problem(status, error.to_string())
 }
 
 fn report(query: &SpendQuery, by: Vec<String>, mut rows: Vec<SpendRow>) -> SpendAnswer {

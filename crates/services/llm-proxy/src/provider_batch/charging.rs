@@ -1,9 +1,10 @@
-//! Charges the calls of a provider batch to their budgets and to the spend report, once.
+//! Charges the calls of a provider batch to their budgets and to the reports of spend and usage, once.
 
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
 use tokio::time::Instant;
+use tollgate_limiter::Costs;
 use tollgate_llm::{Charge, SpendAmount};
 
 use super::receipt::Receipt;
@@ -24,12 +25,13 @@ impl LlmProxy {
     /// # Errors
     /// Fails if the spend ledger is unavailable. The caller must then retry.
     pub async fn charge_batch(&self, id: u128, calls: &[(&[u8], Option<SpendAmount>)]) -> Result<(), CallError> {
-        let (mut spend, mut settlements) = (Vec::new(), Vec::new());
+        let (mut spend, mut usage, mut settlements) = (Vec::new(), Vec::new(), Vec::new());
         for (receipt, amount) in calls {
-            let Receipt { tariff, at_ms, labels, reservation, cluster, .. } = Receipt::parse(receipt)?;
+            let Receipt { tariff, at_ms, labels, reservation, cluster, recorded, .. } = Receipt::parse(receipt)?;
             let SpendAmount { calls, input_tokens: input, output_tokens: output, cost_micros, .. } =
                 amount.unwrap_or_default();
             let charge = Charge { input, exempt_input: 0, output, cost_micros };
+            usage.extend(recorded.corrections(Costs::new(Some(calls), &charge.settled_costs())));
 
             // A recovered or restored cluster may never have charged the reservation.
             let reservation = reservation.filter(|_| cluster == self.api_service().node().cluster());
@@ -41,7 +43,7 @@ impl LlmProxy {
         let (node, deadline) = (self.api_service().node(), Instant::now() + SETTLE_TIMEOUT);
         let settle = |settlement: Settlement| async move { drop(settlement.commit(node, deadline).await) };
         stream::iter(settlements).for_each_concurrent(CONCURRENT_SETTLEMENTS, settle).await;
-        let recorded = node.record_spend_once(id, spend).await;
+        let recorded = node.record_spend_once(id, spend).await.and(node.record_usage_once(id, usage).await);
         recorded.map_err(|error| CallError::Rejected { status: 503, field: None, message: error.to_string() })
     }
 }

@@ -9,7 +9,7 @@ use tollgate_llm::{
     CallBody, CallRecord, Candidate, Charge, Failure, OnLimit, Operation, ProviderKind, Resolved, Tariff,
     batch_request_size, order,
 };
-use tollgate_node::{BudgetHold, encode};
+use tollgate_node::BudgetHold;
 
 use super::receipt::{Destination, Receipt, digest, pause_name};
 use crate::LlmProxy;
@@ -172,7 +172,7 @@ impl Caller {
         let unfit = |error| Failed::new(Failure::Unfit, error);
         let mut prepared = prepare(plan.call, plan.body, candidate, plan.translates).map_err(unfit)?;
         let destination = destination(plan, candidate, prepared.operation).map_err(unfit)?;
-        let (budgets, rates) = Box::pin(self.reserve_units(plan, candidate, &mut prepared, TERMS)).await?;
+        let (mut budgets, mut rates) = Box::pin(self.reserve_units(plan, candidate, &mut prepared, TERMS)).await?;
         self.live_keys.check_call(self.api_service.node(), plan.call).map_err(unfit)?;
         prepared.cap_translated(plan.call.operation, self.options.default_max_tokens);
         reserve_cost(plan, candidate, &mut prepared, &self.options, &mut None).await?;
@@ -188,6 +188,8 @@ impl Caller {
         let input = budgets.as_ref().map_or(input, |budgets| budgets.amount.input);
         let at_ms = budgets.as_ref().unwrap_or(&rates).at_ms;
 
+        let mut recorded = std::mem::take(&mut rates.recorded);
+        budgets.iter_mut().for_each(|budgets| recorded.append(&mut budgets.recorded));
         let (reservation, hold) = budgets.map(Reserved::detach).unwrap_or_default();
         let parts = reservation.iter().flat_map(|reservation| &reservation.parts);
         let holds = parts.map(|part| (part.receipt.bucket.key.bits(), part.receipt.units)).collect();
@@ -206,13 +208,14 @@ impl Caller {
             labels: spend_labels(plan, candidate),
             reservation,
             cluster: self.api_service.node().cluster(),
+            recorded,
         };
         Ok(BatchRequest {
             destination,
             bytes: batch_request_size(prepared.operation, &prepared.body, bytes, max_batch_bytes),
             worst_case: Charge::at_most(input, output, prepared.tariff.as_ref()),
             holds,
-            receipt: encode(&receipt),
+            receipt: receipt.to_bytes(),
             admission: BatchAdmission { rates: Some(rates), _hold: hold },
         })
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use tollgate_llm::{Operation, SpendLabels, Tariff};
-use tollgate_node::{Reservation, decode};
+use tollgate_node::{RecordedUnits, Reservation, decode, decode_next, encode};
 
 use crate::call_error::CallError;
 
@@ -48,6 +48,9 @@ pub(super) struct Receipt {
     pub(super) reservation: Option<Reservation>,
     /// The ID of the cluster that made the reservation.
     pub(super) cluster: u128,
+    /// It follows the other fields, unless it is empty.
+    #[serde(skip)]
+    pub(super) recorded: RecordedUnits,
 }
 
 impl Destination {
@@ -60,8 +63,16 @@ impl Destination {
 }
 
 impl Receipt {
-    pub(super) fn parse(bytes: &[u8]) -> Result<Self, CallError> {
-        decode(bytes).map_err(|_| unreadable())
+    pub(super) fn parse(mut bytes: &[u8]) -> Result<Self, CallError> {
+        let receipt = decode_next(&mut bytes).map_err(|_| unreadable())?;
+        if bytes.is_empty() {
+            return Ok(receipt);
+        }
+        Ok(Self { recorded: decode(bytes).map_err(|_| unreadable())?, ..receipt })
+    }
+
+    pub(super) fn to_bytes(&self) -> Vec<u8> {
+        if self.recorded.is_empty() { encode(self) } else { [encode(self), encode(&self.recorded)].concat() }
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::sleep;
-use tollgate_alerts::{Delivery, Refreshes};
+use tollgate_alerts::{Content, Delivery, Refreshes};
 use tollgate_peers::environment::{Environment, Notifier};
 
 use super::{AlertMsg, AlertState, Evaluation};
@@ -40,6 +40,9 @@ impl AlertState {
             let Some(in_flight) = self.args.attempts.begin() else { return };
             let is_first = self.busy_receivers.insert(receiver.clone());
             debug_assert!(is_first, "{receiver} already has a delivery in flight");
+
+            // A webhook has no rate limit, and many customers may reach their quotas at once.
+            let is_paced = receiver != "webhook" || !matches!(waiting.message.content, Content::QuotaWarning(_));
             let attempt = DeliveryAttempt {
                 cluster: self.args.cluster,
                 group: Arc::clone(&self.args.group),
@@ -56,7 +59,9 @@ impl AlertState {
                 // A separate task, so that a panic does not leave the receiver marked busy.
                 drop(tokio::spawn(attempt.run()).await);
                 drop(in_flight);
-                sleep(RECEIVER_DELAY).await;
+                if is_paced {
+                    sleep(RECEIVER_DELAY).await;
+                }
                 drop(myself.cast(AlertMsg::Attempted(receiver)));
             });
         }

@@ -85,7 +85,7 @@ impl Alerts<'_> {
     /// Returns the names that a silence can match. They include the rules of other nodes that have fired.
     pub fn vocabulary(self) -> Vocabulary {
         let limits = self.node.limits();
-        let budgets = limits.iter().filter(|(_, limit)| limit.is_budget());
+        let budgets = limits.iter().filter(|(_, limit)| limit.is_budget() || !limit.warn_at.is_empty());
         let mut vocabulary = Vocabulary {
             rules: self.node.alerts.borrow().rules.iter().map(|rule| rule.name.clone()).collect(),
             budget_labels: Some(budgets.flat_map(|(_, limit)| label_names(limit)).collect()),

@@ -144,7 +144,7 @@ impl Buckets<'_> {
     /// # Errors
     /// Fails if the shard has no leader.
     pub async fn charge(self, matched: Matched, units: u64) -> Result<(), AcquireError> {
-        self.node.router.charge(matched, units).await
+        self.node.router.charge(matched, units).await.map(drop)
     }
 
     /// Raises a bucket's usage to `missing` units. Does nothing if it is already that high.

@@ -50,4 +50,12 @@ impl Node {
         let lead_ns = self.census.wall_lead_ns()?;
         Some(self.environment().clock.mono_ns().saturating_add(lead_ns) / 1_000_000)
     }
+
+    /// Returns what this node's clock lacks of the majority's, or 0 if they differ by at most five seconds. The ledger
+    /// adds it to the time of an entry.
+    pub fn clock_error_ms(&self) -> i64 {
+        const MAX_SKEW_MS: i64 = 5_000;
+        let error_ms = self.agreed_wall_ms().map(|agreed_ms| agreed_ms - self.wall_ms());
+        error_ms.filter(|error_ms| error_ms.abs() > MAX_SKEW_MS).unwrap_or(0)
+    }
 }

@@ -48,6 +48,11 @@ impl LimitAdmin<'_> {
         Ok(())
     }
 
+    /// Returns the names of the limits in any node's configuration file, even if the API has changed them since.
+    pub fn names_in_files(self) -> Vec<LimitName> {
+        self.node.meta.state().read(|state| state.names_in_files().cloned().collect())
+    }
+
     /// Removes a limit, with its buckets.
     ///
     /// # Errors

@@ -70,6 +70,7 @@ impl Node {
         let hosted = hosting::open_groups(&options, &identity, &meta, &hosting).await?;
         let node = Arc::new(Self::with_actors(&options, identity, meta, hosted, hosting, (open, heartbeat)).await?);
         node.budget_holds.provider_batches.get_or_init(|| Arc::downgrade(&node) as _);
+        node.warning_queue.get_or_init(|| Arc::downgrade(&node) as _);
         if options.identity.cluster.is_none() && node.meta.has_joined() {
             node.measure_round_trips().await;
         }
@@ -118,6 +119,7 @@ impl Node {
         dispatcher.open_services(parts.services(me, &identity, options, relay));
 
         let alert_args = parts.alerts(&identity, &meta, &hosting, &alerts, &router);
+        let meter = Arc::clone(&alert_args.meter);
         let (reporter, leaderships) = (parts.reporter(&meta, &hosting, &open), parts.leaderships(&hosting, &open));
         let quorum_ticker = QuorumTicker::start(Arc::clone(&parts.quorums), Arc::clone(&meta), Arc::clone(&open));
 
@@ -167,6 +169,8 @@ impl Node {
             inboxes,
             samples,
             budget_holds: parts.budget_holds,
+            meter,
+            warning_queue: parts.warning_queue,
             attempts,
             alerts,
             receiver_tests: ReceiverTests::default(),

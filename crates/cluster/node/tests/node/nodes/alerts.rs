@@ -39,7 +39,7 @@ fn notifications(cluster: &Cluster) -> Vec<String> {
     let describe = |content: Content| match content {
         Content::Alerts(alerts) => format!("{:?} of {}", alerts.status, alerts.episode),
         Content::Digest(digest) => format!("digest of {}", digest.day),
-        Content::Undelivered { .. } | Content::Test => "something else".to_owned(),
+        Content::Undelivered { .. } | Content::Test | Content::QuotaWarning(_) => "something else".to_owned(),
     };
     arrived(cluster).into_iter().map(|delivery| describe(delivery.message.content)).collect()
 }

@@ -12,7 +12,7 @@ use tollgate_auth::Token;
 use tollgate_config::{document_from_limit, limit_from_document};
 use tollgate_limiter::{Limit, LimitName, Limits, Pattern};
 use tollgate_llm::{ALLOWED_MODELS_LABEL, COST_UNIT, TEAM_LABEL, USER_LABEL};
-use tollgate_node::Node;
+use tollgate_node::{Definitions, Node};
 
 use crate::llm::money::parse_micros;
 
@@ -116,7 +116,8 @@ impl<'a> Key<'a> {
         Ok(wanted)
     }
 
-    /// Completes a limit. An existing one keeps its algorithm, time zone, fallback, exceptions and replacements.
+    /// Completes a limit. An existing one keeps its algorithm, time zone, fallback, exceptions, replacements,
+    /// `record` and `warn_at`.
     fn limit(self, kind: &str, mut document: LimitDocument, limits: &Limits) -> Result<Limit, String> {
         let (name, label, value) = self.identify(kind);
         if let Some(present) = self.existing(kind, limits).as_deref().map(document_from_limit) {
@@ -124,6 +125,7 @@ impl<'a> Key<'a> {
             document.algorithm = document.algorithm.or(present.algorithm);
             document.on_unavailable = present.on_unavailable;
             (document.except, document.replaces) = (present.except, present.replaces);
+            (document.record, document.warn_at) = (present.record, present.warn_at);
         } else if limits.get(&name).is_some() {
             return Err(format!("the limit `{name}` exists and matches other calls; rename or delete it"));
         }
@@ -143,6 +145,12 @@ impl<'a> Key<'a> {
             FieldError::new("remove", format!("the key has no limit {text:?}; it has {kinds:?}"))
         })
     }
+}
+
+/// Returns the names of the limits that belong to a key or its team.
+pub(crate) fn limits_of_keys(Definitions { tokens, limits, .. }: &Definitions) -> impl Iterator<Item = LimitName> {
+    let keys = tokens.iter().filter_map(|(_, token)| Key::of(token));
+    keys.flat_map(|key| [key.own_limits(limits), key.team_limits(limits)].concat()).map(|limit| limit.name.clone())
 }
 
 /// Parses a budget such as `$500/month` into the name of its period and a calendar window.

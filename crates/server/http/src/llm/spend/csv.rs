@@ -1,7 +1,9 @@
 //! Writes a spend report as CSV (RFC 4180).
 
 use tollgate_api::SpendAnswer;
-use tollgate_job_service::{csv_row, csv_text};
+use tollgate_job_service::csv_row;
+
+use crate::reports::{byte_order_mark, label_cell};
 
 /// The columns after the dimensions.
 const COLUMNS: [&str; 10] = [
@@ -21,7 +23,8 @@ const COLUMNS: [&str; 10] = [
 pub(super) fn encode(report: &SpendAnswer) -> Vec<u8> {
     let mut file = csv_row(&[&report.by[..], &COLUMNS.map(str::to_owned)].concat());
     for row in &report.rows {
-        let mut cells: Vec<_> = report.by.iter().map(|name| label(row.dimension(name).unwrap_or_default())).collect();
+        let mut cells: Vec<_> =
+            report.by.iter().map(|name| label_cell(row.dimension(name).unwrap_or_default())).collect();
         let calls = [row.calls, row.unpriced_calls, row.estimated_calls];
         let usage = [row.input_tokens, row.cached_input_tokens, row.output_tokens, row.cost_micros];
         cells.extend(calls.iter().chain(&usage).map(u64::to_string));
@@ -29,30 +32,5 @@ pub(super) fn encode(report: &SpendAnswer) -> Vec<u8> {
         file.extend(csv_row(&cells));
     }
 
-    // Excel needs a byte order mark to read UTF-8. Other readers stumble over it, so ASCII files have none.
-    if file.is_ascii() { file } else { ["\u{feff}".as_bytes(), &file].concat() }
-}
-
-/// Escapes formulas, also after a semicolon, where Excel starts a new cell in many locales.
-fn label(text: &str) -> String {
-    let escaped = |cell: &str| {
-        // An import can strip spaces and quotes. Skipping apostrophes keeps the labels `=x` and `'=x` distinct.
-        let bare = cell.trim_start_matches([' ', '"', '\'']);
-        if csv_text(bare) == bare { cell.to_owned() } else { format!("'{cell}") }
-    };
-    text.split(';').map(escaped).collect::<Vec<_>>().join(";")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_formulas_are_escaped_and_labels_stay_distinct() {
-        for (text, expected) in
-            [("=x", "'=x"), ("'=x", "''=x"), (" =x", "' =x"), ("a;\"=x", "a;'\"=x"), ("'t Hart", "'t Hart"), ("", "")]
-        {
-            assert_eq!(label(text), expected);
-        }
-    }
+    [byte_order_mark(!file.is_ascii()), &file].concat()
 }

@@ -1,9 +1,9 @@
-//! Resolves the `since` and `until` of a spend report to UTC days.
+//! Resolves the `since` and `until` of a report to days.
 
 use std::ops::RangeInclusive;
 
 use jiff::civil::{Date, date};
-use jiff::tz::Offset;
+use jiff::tz::TimeZone;
 use jiff::{SignedDuration, Span, Timestamp};
 use tollgate_api::{FieldError, Period};
 
@@ -13,31 +13,43 @@ const EXPECTED: &str = "must be a date (2026-03-01), a month (2026-03), a time w
     a duration (7d, 1h), `today`, `yesterday`, `week` or `month`";
 
 /// Returns the days, counted from 1970, that overlap the requested range.
-pub(super) fn range(
+pub(crate) fn range(
     since: Option<&str>,
     until: Option<&str>,
     now: Timestamp,
+    zone: &TimeZone,
 ) -> Result<RangeInclusive<i32>, FieldError> {
-    let read = |field, text: &str| bounds(text.trim(), now).ok_or_else(|| FieldError::new(field, EXPECTED));
+    let read = |field, text: &str| bounds(text.trim(), now, zone).ok_or_else(|| FieldError::new(field, EXPECTED));
     let (_, last) = read("until", until.unwrap_or("today"))?;
     let first = match since {
         Some(text) => read("since", text)?.0,
         None => last.first_of_month(),
     };
     if first > last {
-        return Err(FieldError::new("since", format!("{first} is after the report's last day, {last} (UTC)")));
+        return Err(FieldError::new(
+            "since",
+            format!("{first} is after the report's last day, {last} ({})", name(zone)),
+        ));
     }
     Ok((first - EPOCH).get_days()..=(last - EPOCH).get_days())
 }
 
 /// Formats a day, counted from 1970, as a date.
-pub(super) fn text(day: i32) -> String {
-    EPOCH.saturating_add(SignedDuration::from_hours(i64::from(day) * 24)).to_string()
+pub(crate) fn text(day: i32) -> String {
+    date_of(day).to_string()
+}
+
+pub(crate) fn date_of(day: i32) -> Date {
+    EPOCH.saturating_add(SignedDuration::from_hours(i64::from(day) * 24))
+}
+
+pub(crate) fn name(zone: &TimeZone) -> &str {
+    zone.iana_name().unwrap_or("UTC")
 }
 
 /// The day that `text` means as the start of a range, and the day that it means as the end.
-fn bounds(text: &str, now: Timestamp) -> Option<(Date, Date)> {
-    let day_of = |time| Offset::UTC.to_datetime(time).date();
+fn bounds(text: &str, now: Timestamp, zone: &TimeZone) -> Option<(Date, Date)> {
+    let day_of = |time| zone.to_datetime(time).date();
     let today = day_of(now);
     if let Ok(time) = text.parse::<Timestamp>() {
         // A range that ends at midnight excludes the day that starts then.
@@ -66,7 +78,7 @@ mod tests {
     use super::*;
 
     fn resolve(since: Option<&str>, until: Option<&str>) -> String {
-        let days = range(since, until, "2024-03-06T00:30:00Z".parse().expect("a time"));
+        let days = range(since, until, "2024-03-06T00:30:00Z".parse().expect("a time"), &TimeZone::UTC);
         days.map_or_else(|error| error.field, |days| format!("{} {}", text(*days.start()), text(*days.end())))
     }
 

@@ -1,0 +1,206 @@
+//! Counts the final decisions of limits with `record`, and notices the keys that reach a percentage of `warn_at`.
+//!
+//! A decision only adds to a sum in memory. The [`UsageWriter`](crate::UsageWriter) moves the sums to the ledger.
+
+mod recorded;
+mod stripe;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+
+use futures::future::join_all;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tollgate_alerts::{Labels, QuotaWarning};
+use tollgate_ledger::{Crossing, UsageAmount, UsageKey};
+use tollgate_limiter::{Algorithm, BucketStatus, Limit, Matched, Region};
+use tollgate_peers::environment::Clock;
+use tollgate_router::request::Request;
+use tollgate_router::router::Router;
+use tollgate_router::verdict::{LimitVerdict, Verdict, VerdictView};
+
+pub use self::recorded::RecordedUnits;
+use self::recorded::usage_key;
+use self::stripe::Stripe;
+use crate::alerts::budget_labels::labels_of;
+
+/// The sums are divided by shard, so that threads rarely wait for each other.
+const STRIPES: usize = 16;
+
+/// A denial counts as a full quota from this percentage on, because requests with large costs never fill it exactly.
+const NEARLY_FULL: u8 = 90;
+
+/// The usage that this node has seen, and has not passed to the ledger yet.
+pub struct Meter {
+    router: Arc<Router>,
+    clock: Arc<dyn Clock>,
+    /// What this node's clock lacks of the majority's.
+    pub(crate) clock_error_ms: AtomicI64,
+    stripes: [Mutex<Stripe>; STRIPES],
+    pub(crate) has_entries: Notify,
+}
+
+type Decided<'a> = LimitVerdict<&'a Arc<Limit>>;
+
+impl Meter {
+    pub(crate) fn new(router: Arc<Router>, clock: Arc<dyn Clock>) -> Self {
+        Self {
+            router,
+            clock,
+            clock_error_ms: AtomicI64::new(0),
+            stripes: Default::default(),
+            has_entries: Notify::new(),
+        }
+    }
+
+    /// Counts a verdict that the caller acts on. A denial that is followed by another attempt is not one.
+    #[inline]
+    pub fn count(&self, request: &Request<'_>, verdict: VerdictView<'_>) {
+        for decided in verdict.limits.iter().filter(|decided| decided.limit.record || !decided.limit.warn_at.is_empty())
+        {
+            self.record(request, verdict.allowed, decided);
+            self.watch(request, verdict.allowed, decided);
+        }
+    }
+
+    /// Like [`Meter::count`], if other requests hold units that they will refund. It causes no warning.
+    pub fn count_beside_holds(&self, request: &Request<'_>, verdict: VerdictView<'_>) {
+        verdict.limits.iter().for_each(|decided| self.record(request, verdict.allowed, decided));
+    }
+
+    /// Returns what [`Meter::count`] has recorded for an admission, which its settlement corrects.
+    pub fn recorded(&self, request: &Request<'_>, verdict: &Verdict) -> RecordedUnits {
+        RecordedUnits::new(request, verdict, || self.now_ms())
+    }
+
+    /// Adds the [corrections](RecordedUnits::corrections) of a settlement. Call it once for each reservation.
+    pub fn correct(&self, corrections: impl IntoIterator<Item = (UsageKey, UsageAmount)>) {
+        for (key, amount) in corrections {
+            self.with_stripe(0, |stripe| stripe.correct(key, amount));
+        }
+    }
+
+    fn now_ms(&self) -> i64 {
+        self.clock.wall_ms() + self.clock_error_ms.load(Ordering::Relaxed)
+    }
+
+    fn with_stripe(&self, shard: u32, change: impl FnOnce(&mut Stripe)) {
+        let mut stripe = self.stripes[shard as usize % STRIPES].lock();
+        if stripe.is_empty() {
+            self.has_entries.notify_one();
+        }
+        change(&mut stripe);
+    }
+
+    fn record(&self, request: &Request<'_>, is_allowed: bool, decided: &Decided<'_>) {
+        let (limit, cost) = (decided.limit, request.costs.of(&decided.limit.unit).unwrap_or(0));
+        let units = i64::try_from(cost).unwrap_or(i64::MAX);
+        let amount = match (is_allowed, decided.allowed) {
+            (true, true) => UsageAmount { allowed: units, ..UsageAmount::default() },
+            (true, false) => UsageAmount { allowed: units, denied: 0, overage: units },
+            (false, false) if !limit.shadow => UsageAmount { denied: units, ..UsageAmount::default() },
+            (false, _) => return,
+        };
+        if !limit.record || cost == 0 {
+            return;
+        }
+
+        let now_ms = self.now_ms();
+        let key = || usage_key(limit, request, now_ms);
+        let fits_partly = amount.overage > 0 && decided.status.remaining > 0 && request.reserve.is_none();
+        let straddling = fits_partly.then(|| self.bucket_of(request, limit)).flatten();
+        self.with_stripe(decided.shard, |stripe| {
+            stripe.add(limit, request, now_ms, key, amount);
+            straddling.into_iter().for_each(|bucket| stripe.add_straddling(bucket, key()));
+        });
+    }
+
+    fn watch(&self, request: &Request<'_>, is_allowed: bool, decided: &Decided<'_>) {
+        let LimitVerdict { limit, status, .. } = *decided;
+        let cost = request.costs.of(&limit.unit).unwrap_or(0);
+        if limit.warn_at.is_empty() || cost == 0 || decided.is_undecided || limit.is_ban {
+            return;
+        }
+
+        // An estimate is not usage yet. The next request sees what its settlement has left.
+        let estimate = if is_allowed && decided.allowed && request.reserve.is_some() { cost } else { 0 };
+        let used = status.limit.saturating_sub(status.remaining).saturating_sub(estimate);
+        let percent = percent_of(used, status.limit);
+        let percent = if !decided.allowed && percent >= NEARLY_FULL { 100 } else { percent };
+        if limit.warn_at.first().is_some_and(|lowest| percent >= *lowest) {
+            let now_ms = self.now_ms();
+            let crossing = || {
+                let (matched, region) =
+                    (self.bucket_of(request, limit)?, self.router.region().map_or("", Region::name));
+                let labels = labels_of(matched.bucket.limit, limit, region, request.prefix, |name| request.label(name));
+                Some(crossing(&matched, labels, (status, used, percent), now_ms))
+            };
+            self.with_stripe(decided.shard, |stripe| stripe.warn(limit, request, now_ms, percent, crossing));
+        }
+    }
+
+    /// Reports that `spent_percent` of a budget is spent for certain.
+    pub(crate) fn watch_budget(&self, matched: &Matched, labels: &Labels, status: BucketStatus, spent_percent: f64) {
+        let used = (spent_percent * status.limit as f64 / 100.0).round() as u64;
+        let crossing = crossing(matched, labels.clone(), (status, used, percent_of(used, status.limit)), self.now_ms());
+        if !crossing.percents.is_empty() {
+            self.with_stripe(0, |stripe| stripe.add_crossing(crossing));
+        }
+    }
+
+    fn bucket_of(&self, request: &Request<'_>, limit: &Limit) -> Option<Matched> {
+        request.matching(&self.router.limits()).into_iter().find(|matched| matched.limit.name == limit.name)
+    }
+
+    /// Charges the part of a request that still fitted into a shadow limit, which is then no overage.
+    pub(crate) async fn charge_straddling(&self) {
+        let straddling = self.stripes.iter().flat_map(|stripe| stripe.lock().take_straddling());
+        let charge = async |(bucket, key): (Matched, UsageKey)| {
+            let units = bucket.cost;
+            if let Ok(charged @ 1..) = self.router.charge(bucket, units).await {
+                let amount = UsageAmount { overage: -charged.cast_signed(), ..UsageAmount::default() };
+                self.correct([(key, amount)]);
+            }
+        };
+        join_all(straddling.map(charge).collect::<Vec<_>>()).await;
+    }
+
+    /// Removes and returns the sums, in the order of the ledger's rows, and the crossings.
+    pub(crate) fn take(&self) -> (Vec<(UsageKey, UsageAmount)>, Vec<Crossing>) {
+        let (mut amounts, mut crossings) = (Vec::new(), Vec::new());
+        for stripe in &self.stripes {
+            let mut stripe = stripe.lock();
+            let (taken, is_done) = (stripe.take(), !stripe.has_straddling());
+            drop(stripe);
+            taken.drain_into(&mut amounts, &mut crossings);
+            if !is_done {
+                self.has_entries.notify_one();
+            }
+        }
+        amounts.sort_unstable_by(|(one, _), (other, _)| (one.day, one).cmp(&(other.day, other)));
+        crossings.sort_by_key(|crossing| (crossing.warning.at_ms, crossing.bucket));
+        (amounts, crossings)
+    }
+}
+
+/// Rounds down. Nothing of a quota of 0 is in use.
+fn percent_of(used: u64, quota: u64) -> u8 {
+    (u128::from(used) * 100).checked_div(quota.into()).unwrap_or(0).min(100) as u8
+}
+
+fn crossing(
+    matched: &Matched,
+    labels: Labels,
+    (status, used, percent): (BucketStatus, u64, u8),
+    at_ms: i64,
+) -> Crossing {
+    let Matched { bucket, limit, .. } = matched;
+    let is_fixed = matches!(limit.algorithm, Algorithm::FixedWindow(..));
+    let window_ns = if is_fixed { status.reset_after_ns } else { limit.algorithm.window_ns() };
+    let (unit, until_ms) = (limit.unit.to_string(), at_ms.saturating_add(window_ns / 1_000_000));
+    Crossing {
+        bucket: bucket.key.bits(),
+        percents: limit.warn_at.iter().copied().filter(|reached| *reached <= percent).collect(),
+        warning: QuotaWarning { labels, percent, used, quota: status.limit, unit, at_ms, until_ms },
+    }
+}
