@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use tempfile::TempDir;
-use tollgate_test_support::binary;
-use tollgate_test_support::node::Node;
-use tollgate_test_support::programs::{find, search_path};
+use tollgate_test_support::node::{Home, Node};
+use tollgate_test_support::programs::{find, python, search_path};
+use tollgate_test_support::{binary, repository};
 
 use crate::files::{deployed, text};
 use crate::network::Network;
@@ -97,4 +97,14 @@ fn a_client_generated_from_the_openapi_document_is_allowed_and_then_denied() {
     (0..5).rev().for_each(|left| assert_eq!(example(), format!("allowed, {left} left\n")));
     let denial = example();
     assert!(denial.starts_with("denied, retry in 86"), "{denial}");
+}
+
+#[test]
+#[ignore = "needs Go and Java: cargo xtask test --all"]
+fn a_client_generated_for_go_or_java_compiles_and_runs_the_guides_example() {
+    let Some(mut script) = python("deploy-python", &["openapi_generator_cli"]) else { return };
+    let (Some(_), Some(_)) = (find("go"), find("javac")) else { return };
+    let node = Home::with_config("limits: []").start();
+    script.args(["tests/deploy/generated_clients/check.py", "crates/server/http/openapi.json"].map(repository));
+    run(script.arg(&node.url).env("PATH", search_path()));
 }

@@ -8,8 +8,8 @@ use std::process::Command;
 use crate::require;
 
 /// Folders below `target` into which `cargo xtask test` installs programs.
-const INSTALLED: [&str; 5] =
-    ["deploy-python/bin", "kubernetes/bin", "python-client/bin", "tools/bin", "typescript/node_modules/.bin"];
+const INSTALLED: [&str; 6] =
+    ["deploy-python/bin", "go/bin", "kubernetes/bin", "python-client/bin", "tools/bin", "typescript/node_modules/.bin"];
 
 /// The path of a file or folder of the repository.
 #[must_use]

@@ -143,9 +143,9 @@ const DEBIAN_LIBRARIES: [&str; 12] = [
     "ruby-redis",
 ];
 
-/// Packages for the tests of the image, the Debian package and the generated client, each with a program.
+/// Packages for the tests of the image, the Debian package and the generated clients, each with a program.
 const DISTRIBUTION_PACKAGES: [(&str, &str); 6] = [
-    ("default-jre-headless", "java"),
+    ("default-jdk-headless", "javac"),
     ("dnsmasq-base", "dnsmasq"),
     ("dpkg-dev", "dpkg-shlibdeps"),
     ("mmdebstrap", "mmdebstrap"),
@@ -154,8 +154,14 @@ const DISTRIBUTION_PACKAGES: [(&str, &str); 6] = [
 ];
 
 const CARGO_DEB: CargoTool = CargoTool { name: "cargo-deb", version: "3.8.0" };
-const OPENAPI_GENERATOR: (&str, &str) = ("openapi-generator-cli==7.26.0", "openapi-generator-cli");
+const OPENAPI_GENERATOR: &str = "openapi-generator-cli==7.29.0";
 const TYPESCRIPT: &str = "typescript@5.9.3";
+
+/// Go from conda-forge, because Debian 12's is too old for the generated client.
+const GO: &str = "go-nocgo=1.26.3";
+
+/// The libraries of the generated Java client that Debian has.
+const JAVA_LIBRARIES: [&str; 3] = ["libgeronimo-annotation-1.3-spec-java", "libgoogle-gson-java", "libokhttp-java"];
 
 /// Installs the tools that check `deploy/`. Outside CI, a failure is no error: the tests that need the tool are skipped.
 pub(crate) fn deploy_tools() -> Result<()> {
@@ -221,8 +227,13 @@ fn python_libraries() -> Result<()> {
 
 /// Installs Rack::Attack, and the rate limiters of Laravel and Symfony.
 pub(crate) fn debian_libraries() -> Result<()> {
-    let status = Command::new("dpkg").arg("--status").args(DEBIAN_LIBRARIES).output();
-    if status.is_ok_and(|output| output.status.success()) { Ok(()) } else { install_packages(&DEBIAN_LIBRARIES) }
+    install_libraries(&DEBIAN_LIBRARIES)
+}
+
+/// Installs system packages that no program detects.
+fn install_libraries(packages: &[&str]) -> Result<()> {
+    let status = Command::new("dpkg").arg("--status").args(packages).output();
+    if status.is_ok_and(|output| output.status.success()) { Ok(()) } else { install_packages(packages) }
 }
 
 fn install_from_npm(mut npm: Command, folder: &Path, packages: &[(&str, &str)]) -> Result<()> {
@@ -248,10 +259,14 @@ pub(crate) fn llama_cpp() -> Result<()> {
     install(&environment("gguf")?, GGUF)
 }
 
-/// Installs the tools for the tests of the image, chart upgrades, the Debian package and the generated client.
+/// Installs the tools for the tests of the image, chart upgrades, the Debian package and the generated clients.
 pub(crate) fn distribution_tools() -> Result<()> {
     install_missing(&DISTRIBUTION_PACKAGES)?;
-    install_wheels(&[OPENAPI_GENERATOR])?;
+    install_libraries(&JAVA_LIBRARIES)?;
+    install(&environment("deploy-python")?, OPENAPI_GENERATOR)?;
+    if !target().join("go/bin/go").is_file() {
+        install_from_conda(&target().join("go"), &[GO]).context("install micromamba, or link Go into target/go/bin")?;
+    }
     CARGO_DEB.installed()?;
     if !target().join("control-plane/bin/kube-apiserver").is_file() {
         install_from_conda(&target().join("control-plane"), &CONTROL_PLANE)
