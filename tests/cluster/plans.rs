@@ -76,6 +76,8 @@ async fn a_customer_keeps_one_bucket_through_plans_credits_and_months() {
     let (admitted, wait_ms) = drain(&cluster, &call("pro", "27")).await;
     assert_eq!((admitted, wait_ms.div_ceil(24 * HOUR_MS)), (8, 58));
     assert!(run(&url, "buckets adjust monthly -3 --label customer=bob", 0).starts_with("freed only 0 of 3"));
+    run(&url, "buckets grant monthly 500 --label customer=bob --id INV-3", 0);
+    run(&url, "buckets set monthly 300 --label customer=bob", 0);
 }
 
 #[tokio::test]
@@ -110,6 +112,15 @@ async fn a_block_survives_a_crash_and_ends_with_a_reset() {
 }
 
 #[tokio::test]
+async fn a_batch_gets_what_is_left_before_it_is_blocked() {
+    let cluster = Cluster::of(&patient_places(1)).await;
+    cluster.put_limit(1, "imports", json!({"rate": "10/day", "lockout": "15m"})).await;
+    cluster.post(1, "/v1/acquire", json!({"endpoint": "api", "cost": 3})).await;
+    let batch = cluster.post(1, "/v1/acquire_batch", json!({"endpoint": "api", "count": 9})).await.body;
+    assert_eq!(batch["granted"], 7, "{batch}");
+}
+
+#[tokio::test]
 async fn a_token_binds_its_plan() {
     let cluster = Cluster::of(&patient_places(1)).await;
     let url = cluster.urls().remove(0);
@@ -124,5 +135,11 @@ async fn a_token_binds_its_plan() {
     run(&url, &format!("acquire api --cost 8 --label plan=free --token {token}"), 0);
     run(&url, &format!("acquire api --token {token}"), 1);
     assert!(run(&url, &format!("buckets get monthly --label customer=ann --token {token}"), 0).contains("0/8"));
+    let rivals = r#"{"name": "c", "rate": "1/day", "by": "customer", "rate_by": {"label": "customer", "values": {"ann": 5, "rival": 9}}}"#;
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join("c.json"), rivals).unwrap();
+    run(&url, &format!("limits put {}/c.json --token {admin}", folder.path().display()), 0);
+    let shown = run(&url, &format!("limits get c --json --token {token}"), 0);
+    assert!(shown.contains(r#""ann":5"#) && !shown.contains("rival"), "{shown}");
     run(&url, &format!("buckets grant monthly 9 --label customer=ann --id mine --token {token}"), 2);
 }

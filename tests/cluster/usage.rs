@@ -63,7 +63,8 @@ async fn usage_survives_stops_and_crashes_and_each_warning_is_sent_once() {
     cluster.start_all().await;
     cluster.exact().await;
     assert_eq!(cluster.post(1, "/v1/acquire", call("ann", 1)).await.status, 429);
-    assert_eq!(cluster.post(1, "/v1/acquire", call("cy", 8)).await.status, 200);
+    let reservation = cluster.post(1, "/v1/reserve", call("cy", 1)).await.body["reservation"].take();
+    assert_eq!(cluster.post(2, "/v1/settle", json!({"reservation": reservation, "actual": 8})).await.status, 200);
     assert_eq!(export(&url, "--label customer=ann"), ["ann,app,10,3,0"]);
     until("the next customer is warned", Duration::from_secs(90), async || warnings().len() >= 3).await;
     let told = warnings().into_iter().map(|it| format!("{} {}", it["labels"]["customer"], it["percent"]));
@@ -78,12 +79,21 @@ async fn a_shadow_limit_records_what_exceeds_its_quota() {
     for cost in [4, 4, 4, 4, 0] {
         assert_eq!(cluster.post(1, "/v1/acquire", call("ann", cost)).await.status, 200);
     }
-    let batch = json!({"endpoint": "api", "labels": {"customer": "zoë"}, "items": 3});
+    let batch = json!({"endpoint": "api", "labels": {"customer": "zoë"}, "count": 3});
     assert_eq!(cluster.post(1, "/v1/acquire_batch", batch).await.status, 200);
     until("the overage is exact", READY, async || export(&url, "") == ["ann,app,16,0,6", "zoë,app,3,0,0"]).await;
     assert!(
         run(&url, "usage monthly --since 7d --csv", 0).starts_with("\u{feff}customer,prefix,allowed,denied,overage,")
     );
+
+    for (customer, before, reserved, actual, expected) in
+        [("a", 0, 1, 50, "a,app,50,0,40"), ("b", 8, 5, 2, "b,app,10,0,0"), ("c", 0, 20, 12, "c,app,12,0,2")]
+    {
+        cluster.post(1, "/v1/acquire", call(customer, before)).await;
+        let reservation = cluster.post(1, "/v1/reserve", call(customer, reserved)).await.body["reservation"].take();
+        cluster.post(1, "/v1/settle", json!({"reservation": reservation, "actual": actual})).await;
+        until(expected, READY, async || export(&url, &format!("--label customer={customer}")) == [expected]).await;
+    }
 
     let hours = cluster.get(1, "/v1/usage/monthly?by=hour&since=yesterday&customer=zo%C3%AB").await.body;
     assert!(hours["rows"][0]["period"].as_str().unwrap().ends_with(":00:00+00:00"), "{hours}");
@@ -96,12 +106,17 @@ async fn a_shadow_limit_records_what_exceeds_its_quota() {
 async fn a_customer_reads_only_its_own_usage_and_bad_queries_name_their_cause() {
     let cluster = Cluster::of(&patient_places(1)).await;
     let url = cluster.urls().remove(0);
-    cluster.put_limit(1, "monthly", monthly(&json!({}))).await;
+    cluster.put_limit(1, "monthly", monthly(&json!({"rate_by": {"label": "plan", "values": {"pro": 20}}}))).await;
+    cluster.put_limit(1, "secrets", monthly(&json!({"by": "api_key"}))).await;
     cluster.put_limit(1, "plans", monthly(&json!({"by": "plan"}))).await;
     cluster.put_limit(1, "silent", json!({"rate": "100/day"})).await;
     for customer in ["ann", "bob"] {
         cluster.post(1, "/v1/acquire", call(customer, 3)).await;
     }
+
+    // The hash is stored for 400 days, so it must be the same in every release.
+    cluster.post(1, "/v1/acquire", json!({"endpoint": "api", "labels": {"api_key": "abc"}})).await;
+    assert!(run(&url, "usage secrets --label api_key=abc --since 7d", 0).contains("(hidden ef09e0f4895a)"));
     for (line, cause) in [
         ("usage silent", "set `record: true`"),
         ("usage absent", "not found"),
@@ -121,8 +136,11 @@ async fn a_customer_reads_only_its_own_usage_and_bad_queries_name_their_cause() 
         assert!(run(&url, &format!("usage {other} --token {token}"), 2).contains("bound"), "{other}");
     }
 
+    let of_plan = secret(&format!("tokens create --name pro --scope read --label plan=free --json --token {admin}"));
+    assert!(run(&url, &format!("usage monthly --token {of_plan}"), 2).contains("bound"));
+
     run(&url, &format!("limits delete monthly --token {admin}"), 0);
-    assert_eq!(export(&url, &format!("--token {admin}")).len(), 2);
+    assert_eq!(export(&url, &format!("--token {admin}")).len(), 3);
 }
 
 #[tokio::test]
@@ -132,7 +150,7 @@ async fn pruning_leaves_the_limits_of_keys_and_of_a_nodes_file() {
         std::fs::write(folder.path().join(name), text).unwrap();
         folder.path().join(name).display().to_string()
     };
-    let own = file("node.yaml", "limits: [{name: own, rate: 9/s}]");
+    let own = file("node.yaml", "{rate_limits: {}, limits: [{name: own, rate: 9/s}]}");
     let cluster =
         Cluster::of(&Vec::from_iter(patient_places(1).into_iter().map(|it| it.with("TOLLGATE_CONFIG", &own)))).await;
     let url = cluster.urls().remove(0);
@@ -143,8 +161,10 @@ async fn pruning_leaves_the_limits_of_keys_and_of_a_nodes_file() {
     let run = |line: &str, code| run(&url, &format!("{line} --token {}", admin["token"].as_str().unwrap()), code);
     run("keys create --team search --name bot --rpm 5", 0);
 
-    let list =
-        file("git.yaml", "limits: [{name: same, rate: 5/day}, {name: edited, rate: 6/day}, {name: new, rate: 1/s}]");
+    let list = file(
+        "git.yaml",
+        "limits: [{name: same, rate: 5/day}, {name: edited, rate: 6/day}, {name: new, by: ip, rate: 1/s}]",
+    );
     let before = run("limits --json", 0);
     let preview = run(&format!("limits put {list} --prune --dry-run"), 0);
     for line in ["would create new", "would change edited", "would delete old", "key.bot.rpm, own\n"] {
@@ -155,6 +175,8 @@ async fn pruning_leaves_the_limits_of_keys_and_of_a_nodes_file() {
     assert!(
         run(&format!("limits put {} --prune", file("one.yaml", "{name: a, rate: 1/s}")), 2).contains("needs the list")
     );
+    let renamed = file("renamed.yaml", "limits: [{name: renamed, rate: 5/day}]");
+    assert!(run(&format!("limits put {renamed} --prune"), 2).contains("pass --force"));
     assert_eq!(run("limits --json", 0), before);
 
     assert!(run(&format!("limits put {list} --prune"), 0).contains("deleted old"));

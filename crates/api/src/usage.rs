@@ -23,6 +23,11 @@ pub struct UsageRequest {
     pub after: Option<String>,
 }
 
+impl UsageRequest {
+    /// In a query, this marks a label, whose name may otherwise be that of a parameter.
+    pub const LABEL_ESCAPE: &str = "label.";
+}
+
 /// The response to `GET /v1/usage/{limit}`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]

@@ -292,7 +292,8 @@ impl Call {
         let UsageRequest { limit, by, since, until, prefix, labels, after } = request;
         let named = [("by", by), ("since", since), ("until", until), ("prefix", prefix), ("after", after)];
         let mut query = present(named.map(|(name, value)| (name, value.as_deref())));
-        query.extend(labels.clone().into_iter().chain([("format".to_owned(), format.to_owned())]));
+        let labels = labels.iter().map(|(name, value)| ([UsageRequest::LABEL_ESCAPE, name].concat(), value.clone()));
+        query.extend(labels.chain([("format".to_owned(), format.to_owned())]));
         Self { query, ..Self::new(Method::GET, ["v1", "usage", limit]) }
     }
 

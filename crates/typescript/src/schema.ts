@@ -235,6 +235,11 @@ export interface components {
             undecided?: boolean;
             /** @description Unit of `limit` and `remaining`. Omitted if the unit is `requests`. */
             unit?: string;
+            /**
+             * Format: int64
+             * @description Units in use, up to the capacity. Only the response to a request with a cost of 0 has this field.
+             */
+            used?: number;
         };
         /**
          * @description A limit definition, as used in the configuration file and in `PUT /v1/limits/{name}`.
@@ -249,10 +254,16 @@ export interface components {
              */
             adaptive?: boolean;
             /**
-             * @description The rate limiting algorithm. If omitted, a limit with a period of a minute or more and no `burst_limit` is a
-             *     `sliding_window`, and any other is a `token_bucket`.
+             * @description The rate limiting algorithm. If omitted, a limit without `burst_limit` that has `rate_by` or a period of a minute
+             *     or more is a `sliding_window`, and any other is a `token_bucket`.
              */
             algorithm?: components["schemas"]["Algorithm"];
+            /**
+             * @description The label with the day of the month, from 1 to 31, on which a bucket's window starts. Requires a `calendar` and
+             *     a period of `1mo`. If omitted, months start on the first.
+             * @example billing_day
+             */
+            anchor?: string;
             /**
              * Format: int64
              * @description Capacity of a token or leaky bucket in units, or the number of permits for `concurrency`. Not allowed for
@@ -272,11 +283,20 @@ export interface components {
             /** @description The guarantee that the limit provides when a node fails. Default: `exact`. */
             consistency?: components["schemas"]["Consistency"];
             /** @description Requests that are exempt from the limit, written like `match`: all labels of the map must match. With a list of maps, a request that matches any of them is exempt. */
-            except?: {
+            except?: ({
+                endpoint?: components["schemas"]["LabelPatterns"];
+            } & {
                 [key: string]: components["schemas"]["LabelPatterns"];
-            } | {
+            }) | ({
+                endpoint?: components["schemas"]["LabelPatterns"];
+            } & {
                 [key: string]: components["schemas"]["LabelPatterns"];
-            }[];
+            })[];
+            /**
+             * @description Up to 8 durations from `1s` to `30d`. A denial blocks its key for the first, and each repeat within a day of a
+             *     block's end takes the next. A single duration needs no list. If omitted or empty, a denial blocks nothing.
+             */
+            lockout?: components["schemas"]["Period"][];
             /**
              * @description Up to 17 labels that a request must match, each with a value, a `*` pattern, a network such as `10.0.0.0/8`, or a
              *     list of them. `endpoint` also takes a route, such as `/users/{id}`. If empty, the limit matches every request.
@@ -320,6 +340,16 @@ export interface components {
              */
             rate?: number;
             /**
+             * @description Selects the rate of a window by a label, such as a customer's plan. A bucket keeps its usage when the label
+             *     changes. Other requests get `rate`, and a `rate` of 0 denies only those. If omitted, all requests get `rate`.
+             */
+            rate_by?: components["schemas"]["RateBy"];
+            /**
+             * @description If `true`, the allowed and denied units of each key are kept by hour for 14 days, and by day for 400 days.
+             *     `GET /v1/usage/{limit}` reports them. Default: `false`.
+             */
+            record?: boolean;
+            /**
              * @description Up to 16 limits that do not apply to a request that matches this one. They must count the same unit. A single name
              *     needs no list. If omitted or empty, all matching limits apply.
              */
@@ -361,6 +391,11 @@ export interface components {
              * @example tokens
              */
             unit?: string;
+            /**
+             * @description Up to 8 percentages of a window's rate, from 1 to 100. A key that reaches one causes a notification, once in
+             *     each window. A single percentage needs no list. If omitted or empty, no notification is sent.
+             */
+            warn_at?: number[];
         };
         /**
          * @description The nodes that share a limit's buckets.
@@ -428,6 +463,15 @@ export interface components {
             type: string;
             /** @description Names of the limits that denied the request. */
             "violated-policies": string[];
+        };
+        /** @description Selects the rate of a window by a label. */
+        RateBy: {
+            /** @description The label, such as `plan`. */
+            label: string;
+            /** @description The units in each period for up to 1,000 values of the label. If omitted, the label holds the number of units. */
+            values?: {
+                [key: string]: number;
+            };
         };
         /** @description The response to `POST /v1/renew`. */
         RenewAnswer: {
@@ -591,15 +635,9 @@ export interface components {
          *     client fails. If a client crashes, its unused units are lost until the bucket refills.
          */
         SlicesDocument: {
-            /**
-             * @description Maximum fraction of a bucket's remaining units in one slice, 0.001 to 1. Default: `0.1`.
-             * @default 0.1
-             */
+            /** @description Maximum fraction of a bucket's remaining units in one slice, 0.001 to 1. Default: `0.1`. */
             max_share?: components["schemas"]["Share"];
-            /**
-             * @description Maximum lifetime of a slice, `10ms` to `5s`. Default: `200ms`.
-             * @default 200ms
-             */
+            /** @description Maximum lifetime of a slice, `10ms` to `5s`. Default: `200ms`. */
             ttl?: components["schemas"]["Period"];
         };
     };

@@ -19,8 +19,8 @@ use tollgate_router::request::Request;
 use tollgate_router::router::Router;
 use tollgate_router::verdict::{LimitVerdict, Verdict, VerdictView};
 
-pub use self::recorded::RecordedUnits;
-use self::recorded::usage_key;
+use self::recorded::{Estimate, Room, usage_key};
+pub use self::recorded::{RecordedUnits, SettledUnits};
 use self::stripe::Stripe;
 use crate::alerts::budget_labels::labels_of;
 
@@ -68,16 +68,41 @@ impl Meter {
         verdict.limits.iter().for_each(|decided| self.record(request, verdict.allowed, decided));
     }
 
-    /// Returns what [`Meter::count`] has recorded for an admission, which its settlement corrects.
+    /// Returns what [`Meter::count`] has counted for an admission, which its settlement replaces.
     pub fn recorded(&self, request: &Request<'_>, verdict: &Verdict) -> RecordedUnits {
-        RecordedUnits::new(request, verdict, || self.now_ms())
+        let is_counted =
+            |limit: &Limit| (limit.record || !limit.warn_at.is_empty()) && !limit.algorithm.is_of_permits();
+        let estimate = |LimitVerdict { limit, allowed, status, is_undecided, .. }: &LimitVerdict| {
+            let (units, now_ms) = (request.costs.of(&limit.unit).unwrap_or(0), self.now_ms());
+            let matched = self.bucket_of(request, limit).filter(|_| !is_undecided);
+            let before = BucketStatus { remaining: status.remaining + if *allowed { units } else { 0 }, ..*status };
+            let room = matched.as_ref().filter(|_| limit.shadow).map(|matched| Room {
+                bucket: (matched.bucket, matched.entitlement),
+                units: before.remaining,
+                is_charged: *allowed,
+            });
+
+            // The survey of budgets knows what the proxy's other calls hold.
+            let is_surveyed = limit.is_budget() && request.endpoint.starts_with("llm/");
+            let watched = matched.filter(|_| !limit.warn_at.is_empty() && !is_surveyed);
+            let crossing = watched.map(|matched| crossing(&matched, self.labels_of(&matched, request), before, now_ms));
+            let key = limit.record.then(|| usage_key(limit, request, now_ms));
+            Estimate { unit: limit.unit.clone(), units, key, room, crossing }
+        };
+        RecordedUnits(verdict.limits.iter().filter(|decided| is_counted(&decided.limit)).map(estimate).collect())
     }
 
-    /// Adds the [corrections](RecordedUnits::corrections) of a settlement. Call it once for each reservation.
-    pub fn correct(&self, corrections: impl IntoIterator<Item = (UsageKey, UsageAmount)>) {
+    /// Counts the actual units of a reservation. Call it once for each.
+    pub fn add_settlement(&self, SettledUnits { corrections, straddling, crossings }: SettledUnits) {
         for (key, amount) in corrections {
             self.with_stripe(0, |stripe| stripe.correct(key, amount));
         }
+        for ((bucket, entitlement), cost, key) in straddling {
+            let Some(limit) = self.router.limits().with_id(bucket.limit).cloned() else { continue };
+            let matched = Matched { bucket, limit, cost, entitlement };
+            self.with_stripe(bucket.key.bits() as u32, |stripe| stripe.add_straddling(matched, key));
+        }
+        crossings.into_iter().for_each(|crossing| self.add_crossing(crossing));
     }
 
     fn now_ms(&self) -> i64 {
@@ -86,10 +111,11 @@ impl Meter {
 
     fn with_stripe(&self, shard: u32, change: impl FnOnce(&mut Stripe)) {
         let mut stripe = self.stripes[shard as usize % STRIPES].lock();
-        if stripe.is_empty() {
+        let was_empty = stripe.is_empty();
+        change(&mut stripe);
+        if was_empty && !stripe.is_empty() {
             self.has_entries.notify_one();
         }
-        change(&mut stripe);
     }
 
     fn record(&self, request: &Request<'_>, is_allowed: bool, decided: &Decided<'_>) {
@@ -117,35 +143,41 @@ impl Meter {
 
     fn watch(&self, request: &Request<'_>, is_allowed: bool, decided: &Decided<'_>) {
         let LimitVerdict { limit, status, .. } = *decided;
-        let cost = request.costs.of(&limit.unit).unwrap_or(0);
-        if limit.warn_at.is_empty() || cost == 0 || decided.is_undecided || limit.is_ban {
+        let Some(lowest) = limit.warn_at.first() else { return };
+
+        // An estimate counts when it is settled, and a blocked key's status does not show its usage.
+        let is_estimate = is_allowed && request.reserve.is_some();
+        let is_unknown = decided.is_undecided || limit.is_ban || !decided.allowed && limit.lockout.is_some();
+        let used = status.limit.saturating_sub(status.remaining);
+        let percent = percent_of(used, status.limit, !decided.allowed);
+        if percent < *lowest || is_estimate || is_unknown || request.costs.of(&limit.unit) == Some(0) {
             return;
         }
 
-        // An estimate is not usage yet. The next request sees what its settlement has left.
-        let estimate = if is_allowed && decided.allowed && request.reserve.is_some() { cost } else { 0 };
-        let used = status.limit.saturating_sub(status.remaining).saturating_sub(estimate);
-        let percent = percent_of(used, status.limit);
-        let percent = if !decided.allowed && percent >= NEARLY_FULL { 100 } else { percent };
-        if limit.warn_at.first().is_some_and(|lowest| percent >= *lowest) {
-            let now_ms = self.now_ms();
-            let crossing = || {
-                let (matched, region) =
-                    (self.bucket_of(request, limit)?, self.router.region().map_or("", Region::name));
-                let labels = labels_of(matched.bucket.limit, limit, region, request.prefix, |name| request.label(name));
-                Some(crossing(&matched, labels, (status, used, percent), now_ms))
-            };
-            self.with_stripe(decided.shard, |stripe| stripe.warn(limit, request, now_ms, percent, crossing));
+        let (now_ms, reached) = (self.now_ms(), limit.warn_at.iter().filter(|it| **it <= percent).count());
+        let mut is_new = false;
+        self.with_stripe(decided.shard, |stripe| is_new = stripe.note_request(limit, request, reached, now_ms));
+        if is_new && let Some(matched) = self.bucket_of(request, limit) {
+            let crossing = crossing(&matched, self.labels_of(&matched, request), status, now_ms);
+            with_usage(crossing, used, !decided.allowed).into_iter().for_each(|crossing| self.add_crossing(crossing));
         }
     }
 
     /// Reports that `spent_percent` of a budget is spent for certain.
     pub(crate) fn watch_budget(&self, matched: &Matched, labels: &Labels, status: BucketStatus, spent_percent: f64) {
         let used = (spent_percent * status.limit as f64 / 100.0).round() as u64;
-        let crossing = crossing(matched, labels.clone(), (status, used, percent_of(used, status.limit)), self.now_ms());
-        if !crossing.percents.is_empty() {
-            self.with_stripe(0, |stripe| stripe.add_crossing(crossing));
-        }
+        let crossing = with_usage(crossing(matched, labels.clone(), status, self.now_ms()), used, false);
+        crossing.into_iter().for_each(|crossing| self.add_crossing(crossing));
+    }
+
+    fn add_crossing(&self, crossing: Crossing) {
+        let now_ms = self.now_ms();
+        self.with_stripe(crossing.bucket as u32, |stripe| stripe.add_crossing(crossing, now_ms));
+    }
+
+    fn labels_of(&self, Matched { bucket, limit, .. }: &Matched, request: &Request<'_>) -> Labels {
+        let region = self.router.region().map_or("", Region::name);
+        labels_of(bucket.limit, limit, region, request.prefix, |name| request.label(name))
     }
 
     fn bucket_of(&self, request: &Request<'_>, limit: &Limit) -> Option<Matched> {
@@ -159,7 +191,7 @@ impl Meter {
             let units = bucket.cost;
             if let Ok(charged @ 1..) = self.router.charge(bucket, units).await {
                 let amount = UsageAmount { overage: -charged.cast_signed(), ..UsageAmount::default() };
-                self.correct([(key, amount)]);
+                self.with_stripe(0, |stripe| stripe.correct(key, amount));
             }
         };
         join_all(straddling.map(charge).collect::<Vec<_>>()).await;
@@ -170,7 +202,7 @@ impl Meter {
         let (mut amounts, mut crossings) = (Vec::new(), Vec::new());
         for stripe in &self.stripes {
             let mut stripe = stripe.lock();
-            let (taken, is_done) = (stripe.take(), !stripe.has_straddling());
+            let (taken, is_done) = (stripe.take(), stripe.is_empty());
             drop(stripe);
             taken.drain_into(&mut amounts, &mut crossings);
             if !is_done {
@@ -184,23 +216,28 @@ impl Meter {
 }
 
 /// Rounds down. Nothing of a quota of 0 is in use.
-fn percent_of(used: u64, quota: u64) -> u8 {
-    (u128::from(used) * 100).checked_div(quota.into()).unwrap_or(0).min(100) as u8
+fn percent_of(used: u64, quota: u64, is_denied: bool) -> u8 {
+    let percent = (u128::from(used) * 100).checked_div(quota.into()).unwrap_or(0).min(100) as u8;
+    if is_denied && percent >= NEARLY_FULL { 100 } else { percent }
 }
 
-fn crossing(
-    matched: &Matched,
-    labels: Labels,
-    (status, used, percent): (BucketStatus, u64, u8),
-    at_ms: i64,
-) -> Crossing {
-    let Matched { bucket, limit, .. } = matched;
+/// Describes a bucket, with all of its limit's percentages. Pass the result to [`with_usage`].
+fn crossing(Matched { bucket, limit, .. }: &Matched, labels: Labels, status: BucketStatus, at_ms: i64) -> Crossing {
     let is_fixed = matches!(limit.algorithm, Algorithm::FixedWindow(..));
     let window_ns = if is_fixed { status.reset_after_ns } else { limit.algorithm.window_ns() };
     let (unit, until_ms) = (limit.unit.to_string(), at_ms.saturating_add(window_ns / 1_000_000));
+    let (used, quota) = (status.limit.saturating_sub(status.remaining), status.limit);
     Crossing {
         bucket: bucket.key.bits(),
-        percents: limit.warn_at.iter().copied().filter(|reached| *reached <= percent).collect(),
-        warning: QuotaWarning { labels, percent, used, quota: status.limit, unit, at_ms, until_ms },
+        percents: limit.warn_at.clone(),
+        warning: QuotaWarning { labels, percent: 0, used, quota, unit, at_ms, until_ms },
     }
+}
+
+/// Keeps the percentages that `used` reaches, if there are any.
+fn with_usage(mut crossing: Crossing, used: u64, is_denied: bool) -> Option<Crossing> {
+    let percent = percent_of(used, crossing.warning.quota, is_denied);
+    crossing.percents.retain(|reached| *reached <= percent);
+    crossing.warning.used = used;
+    Some(crossing).filter(|crossing| !crossing.percents.is_empty())
 }

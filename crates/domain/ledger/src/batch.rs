@@ -18,7 +18,6 @@ pub(crate) const MAX_BATCH_PINS: usize = 64;
 /// Bound the time for which a batch of usage occupies the job group, and keep it below 1 MiB.
 const MAX_USAGE_ROWS: usize = 1_000;
 const MAX_USAGE_BYTES: usize = 256 << 10;
-const MAX_CROSSINGS: usize = 64;
 
 /// Expired records that a batch removes from each table. A batch cannot add more than this.
 pub(crate) const MAX_EXPIRED: usize = 256;
@@ -56,14 +55,19 @@ impl UsageBatch {
     ) -> Vec<Self> {
         let (mut rows, mut crossings, mut batches) = (rows.into_iter(), crossings.into_iter(), Vec::new());
         loop {
-            let crossings = crossings.by_ref().take(MAX_CROSSINGS).collect();
-            let (mut batch, mut bytes) = (Self { writer, sequence: *sequence + 1, rows: Vec::new(), crossings }, 0);
-            while bytes < MAX_USAGE_BYTES
-                && batch.rows.len() < MAX_USAGE_ROWS
-                && let Some((key, amount)) = rows.next()
-            {
-                bytes += key.subject.as_str().len();
-                batch.rows.push((key, amount));
+            let (mut batch, mut bytes) =
+                (Self { writer, sequence: *sequence + 1, rows: Vec::new(), crossings: Vec::new() }, 0);
+            while bytes < MAX_USAGE_BYTES && batch.rows.len() + batch.crossings.len() < MAX_USAGE_ROWS {
+                if let Some((key, amount)) = rows.next() {
+                    bytes += key.subject.as_str().len();
+                    batch.rows.push((key, amount));
+                } else if let Some(crossing) = crossings.next() {
+                    bytes +=
+                        crossing.warning.labels.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>();
+                    batch.crossings.push(crossing);
+                } else {
+                    break;
+                }
             }
             if batch.rows.is_empty() && batch.crossings.is_empty() {
                 return batches;

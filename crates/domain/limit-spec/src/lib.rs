@@ -141,6 +141,7 @@ fn named_limit(name: LimitName, document: &LimitDocument) -> Result<Limit, Field
         is_default_window: false,
         origin: None,
     };
+    per_key::check_lockout(&limit)?;
     meaning::check_routes(&limit)?;
     Ok(limit)
 }

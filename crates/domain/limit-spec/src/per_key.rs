@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use tollgate_api::{Consistency, FieldError, LimitDocument, OnUnavailable};
-use tollgate_limiter::{Algorithm, Calendar, CalendarUnit, Grouping, Lockout, MAX_UNITS, RateBy};
+use tollgate_limiter::{Algorithm, Calendar, CalendarUnit, Grouping, Limit, Lockout, MAX_UNITS, RateBy};
 
 use crate::{MINUTE_NS, field_error, length_ns};
 
@@ -66,6 +66,20 @@ pub(crate) fn check_combination(document: &LimitDocument, algorithm: Algorithm) 
         return Err(FieldError::new("anchor", "needs `consistency: exact`"));
     }
     Ok(())
+}
+
+/// Rejects a lockout on a limit whose denials are not final.
+pub(crate) fn check_lockout(limit: &Limit) -> Result<(), FieldError> {
+    let problem = match limit.lockout {
+        Some(_) if limit.is_budget() => {
+            "cannot be set on a budget, whose denials also make a call ask for fewer tokens"
+        }
+        Some(_) if limit.shadow && limit.record => {
+            "cannot be combined with `shadow` and `record`: a block is no overage"
+        }
+        _ => return Ok(()),
+    };
+    Err(FieldError::new("lockout", problem))
 }
 
 /// Checks a limit for a cluster without job groups, which has no ledger.

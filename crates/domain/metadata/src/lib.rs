@@ -28,7 +28,7 @@ pub mod pause;
 pub mod placement;
 pub mod provider_change;
 pub mod removal;
-mod renames;
+pub mod renames;
 pub mod revocations;
 pub mod sharing;
 pub mod size_overrides;

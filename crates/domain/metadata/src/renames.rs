@@ -20,7 +20,7 @@ enum Evidence {
 }
 
 /// Pairs the limits that are `gone` with `new` ones, by the strongest evidence first and then in the order given.
-pub(crate) fn renames(mut gone: Vec<&Limit>, new: &[&Limit]) -> Vec<(LimitName, LimitName)> {
+pub fn renames(mut gone: Vec<&Limit>, new: &[&Limit]) -> Vec<(LimitName, LimitName)> {
     let (mut new, mut pairs) = (Vec::from_iter(new.iter().copied().map(Some)), Vec::new());
     for evidence in [Evidence::ConditionsAndRate, Evidence::ConditionsAndPeriod, Evidence::Conditions, Evidence::Rate] {
         let mut groups = BTreeMap::<_, Vec<usize>>::new();

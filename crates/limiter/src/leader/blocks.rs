@@ -43,9 +43,11 @@ impl Leader {
         let charge = self.charge_bucket(mode, state, now, input, origin);
         let is_denied = input.cost > 0 && matches!(charge.decision, Decision::Denied(_));
 
-        // An inline bucket that cannot move yet is denied with its units intact, and a block takes memory.
+        // An inline bucket that cannot move yet is denied with its units intact.
         let is_moving = state.has_deposed(now) && !self.is_current_location(input.bucket);
-        let is_due = is_denied && !is_moving && self.options.budget.has_capacity(None);
+
+        // Blocks outlive their buckets and belong to no tenant, so they leave the last quarter of the memory to buckets.
+        let is_due = is_denied && !is_moving && !self.options.budget.is_rationed();
         let earlier = if Planted::BlockNeverGrows.is_made() { 0 } else { count };
         let Some(duration_ns) = lockout.duration_ns(earlier).filter(|_| is_due) else { return charge };
         let until = now.plus(duration_ns);

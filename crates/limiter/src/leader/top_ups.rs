@@ -15,6 +15,13 @@ use crate::{BucketId, Entitlement, MAX_UNITS, Planted, Settled, ShardTime, State
 /// How long an ID is remembered, in nanoseconds. It outlasts a yearly invoice.
 const ID_RETENTION_NS: i64 = 400 * DAY_NS;
 
+/// A sliding window has no end, so a top-up lasts for one period. Those within this fraction of a period share a mark,
+/// and end with the last of them.
+const PARTS: u8 = 8;
+
+/// A mark is reused only after its top-ups have ended.
+const SLIDING_MARKS: u8 = PARTS + 2;
+
 /// The result of a [`Correction::TopUp`](crate::Correction::TopUp).
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum ToppedUp {
@@ -55,14 +62,26 @@ impl Leader {
 
         let algorithm = state.algorithm(bucket.limit)?;
         let window = self.own_window(state, now, (bucket, &algorithm), entitlement)?;
-        let (earlier, first_at) = current(self.marks.get(state, key, now), &window, now).unwrap_or((0, now));
-        let (at, lasts_from) = match WindowRule::of(&algorithm)? {
-            // A sliding window has no end, so its top-ups last for one period from the first of them.
-            WindowRule::Sliding(_) => (first_at, first_at),
-            rule => (rule.anchored_calendar().map_or(now, |calendar| calendar.wall_time(now)), now),
+        let rule = WindowRule::of(&algorithm)?;
+        let (at, expires) = (
+            rule.anchored_calendar().map_or(now, |calendar| calendar.wall_time(now)),
+            now.plus(longest_count_ns(&algorithm)),
+        );
+        let own_key = match rule {
+            WindowRule::Sliding(quota) => {
+                let part = now.since(ShardTime::default()).div_euclid((quota.window_ns() / i64::from(PARTS)).max(1));
+                MarkKind::SlidingTopUp(part.rem_euclid(SLIDING_MARKS.into()) as u8).key(bucket)
+            }
+            _ => key,
         };
+        let earlier = current_units(self.marks.get(state, own_key, now), &window, now);
         let total = earlier.checked_add(units).filter(|total| *total <= MAX_UNITS)?;
-        self.marks.set(key, Mark::TopUp { units: total, at }, lasts_from.plus(longest_count_ns(&algorithm)));
+        if own_key != key {
+            // It keeps the top-ups from before the window became a sliding one.
+            let mark = self.marks.get(state, key, now).unwrap_or(Mark::TopUp { units: 0, at });
+            self.marks.set(key, mark, expires);
+        }
+        self.marks.set(own_key, Mark::TopUp { units: total, at }, expires);
         self.marks.set(id_key, Mark::TopUpId { units }, now.plus(ID_RETENTION_NS));
         Some(Settled { returned: units, charged: 0 })
     }
@@ -74,16 +93,19 @@ pub(super) fn committed_units(state: &State, now: ShardTime, bucket: BucketId, w
     if state.marks().is_empty() {
         return 0;
     }
-    current(state.marks().get(MarkKind::TopUp.key(bucket), now), window, now).map_or(0, |(units, _)| units)
+    let mark = |kind: MarkKind| state.marks().get(kind.key(bucket), now);
+    let Some(first) = mark(MarkKind::TopUp) else { return 0 };
+    let parts = (0..SLIDING_MARKS).map(|part| mark(MarkKind::SlidingTopUp(part)));
+    parts.chain([Some(first)]).map(|mark| current_units(mark, window, now)).sum::<u64>().min(MAX_UNITS)
 }
 
-/// Returns the units and the time of a top-up, if it belongs to the current window.
-fn current(mark: Option<Mark>, window: &OwnWindow, now: ShardTime) -> Option<(u64, ShardTime)> {
-    let Mark::TopUp { units, at } = mark? else { return None };
+/// Returns the units of a top-up, if it belongs to the current window.
+fn current_units(mark: Option<Mark>, window: &OwnWindow, now: ShardTime) -> u64 {
+    let Some(Mark::TopUp { units, at }) = mark else { return 0 };
     let is_current = match (window.month, window.rule) {
         (Some(month), _) => month.wall_start <= at,
         (None, WindowRule::Sliding(quota)) => now < at.plus(quota.window_ns()),
         (None, rule) => rule.slice(now).start <= at,
     };
-    (is_current || Planted::TopUpOutlivesWindow.is_made()).then_some((units, at))
+    if is_current || Planted::TopUpOutlivesWindow.is_made() { units } else { 0 }
 }

@@ -42,6 +42,8 @@ pub(crate) struct Month {
 pub(crate) enum MarkKind {
     Month,
     TopUp,
+    /// The top-ups of one part of a sliding window. The mark of [`MarkKind::TopUp`] shows that any exist.
+    SlidingTopUp(u8),
     TopUpId(u128),
     Block,
 }
@@ -55,6 +57,7 @@ impl MarkKind {
             Self::TopUp => (2, 0),
             Self::TopUpId(id) => (3, id),
             Self::Block => (4, 0),
+            Self::SlidingTopUp(part) => (5, part.into()),
         };
 
         // An inline bucket keeps its marks under another rate, and a recreated limit starts without any.

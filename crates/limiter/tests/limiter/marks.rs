@@ -218,6 +218,18 @@ fn a_top_up_counts_once_and_only_in_its_window() {
 }
 
 #[test]
+fn each_top_up_of_a_sliding_window_lasts_a_period() {
+    let mut caller = Caller::new(plain(Algorithm::SlidingWindow(Quota::new(10, 8 * DAY).unwrap())));
+    caller.top_up(1, 1);
+    caller.crash_until(8 * DAY - HOUR);
+    caller.top_up(500, 2);
+    for (now, quota) in [(8 * DAY - MINUTE, 511), (8 * DAY + HOUR, 510), (16 * DAY - 2 * HOUR, 510), (16 * DAY, 10)] {
+        caller.crash_until(now);
+        assert_eq!(caller.status().limit, quota);
+    }
+}
+
+#[test]
 fn a_token_bucket_takes_no_top_up() {
     let mut caller = Caller::new(plain(Algorithm::TokenBucket(Pace::new(1, DAY, 10).unwrap())));
     assert_eq!((caller.top_up(5, 1), caller.drain().0), (ToppedUp::Never, 10));

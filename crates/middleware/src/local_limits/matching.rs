@@ -24,7 +24,7 @@ pub(super) struct Bucket {
 
 impl Bucket {
     pub(super) fn of(matched: Matched) -> Self {
-        let (name, refill) = (matched.limit.name.shared(), Refill::of(&matched.limit.algorithm));
+        let (name, refill) = (matched.limit.name.shared(), Refill::of(&matched));
         Self { name, key: matched.bucket.key, refill, matched: Some(matched) }
     }
 

@@ -1,7 +1,7 @@
 //! The usage of a bucket as a node reported it, plus local charges since.
 
 use tollgate_api::LimitAnswer;
-use tollgate_limiter::{Algorithm, BucketStatus};
+use tollgate_limiter::{Algorithm, BucketStatus, Matched};
 
 /// Usage of one bucket. Times are monotonic nanoseconds. The default is a full bucket.
 #[derive(Clone, Copy, Debug, Default)]
@@ -77,14 +77,14 @@ pub(super) struct Refill {
 }
 
 impl Refill {
-    pub(super) fn of(algorithm: &Algorithm) -> Self {
-        let capacity = algorithm.capacity();
+    pub(super) fn of(matched: &Matched) -> Self {
+        let (algorithm, capacity) = (&matched.limit.algorithm, matched.capacity());
         match algorithm {
             Algorithm::TokenBucket(pace) | Algorithm::LeakyBucket(pace) => {
                 Self { capacity, step: 1, interval_ns: pace.interval_ns().max(1) }
             }
             Algorithm::SlidingWindow(_) | Algorithm::FixedWindow(..) | Algorithm::Concurrency { .. } => {
-                Self { capacity, step: capacity, interval_ns: algorithm.window_ns() }
+                Self { capacity, step: capacity.max(1), interval_ns: algorithm.window_ns() }
             }
         }
     }

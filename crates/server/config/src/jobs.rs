@@ -10,7 +10,7 @@ use super::checks::in_range;
 #[serde(deny_unknown_fields, default, expecting = "a map of job settings")]
 pub struct Jobs {
     /// Number of Raft groups that job queues are distributed over, 0 to 64. Fixed when the cluster is created. 0
-    /// disables batch jobs. Default: `4`.
+    /// disables batch jobs, spend reports, `record` and `warn_at`. Default: `4`.
     pub groups: u32,
     /// Maximum number of concurrent provider calls by this node's workers, across all queues, 1 to 1,000. Default:
     /// `32`.

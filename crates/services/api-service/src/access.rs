@@ -235,7 +235,7 @@ impl Permissions {
     ///
     /// The labels that the token sets are removed from `match`, `except` and `by`. They are constant for its requests, a
     /// client's fallback does not know them, and their patterns may name other tenants.
-    /// `replaces` keeps only the names of the `limits` that the token can match.
+    /// `replaces` keeps only the names of the `limits` that the token can match, and `rate_by` only the token's value.
     pub fn view_of(&self, limit: &Limit, limits: &Limits) -> Option<Limit> {
         let mut view = limit.clone();
         let Some(token) = self.restricted_token() else { return Some(view) };
@@ -243,6 +243,11 @@ impl Permissions {
         view.exceptions = limit.exceptions.iter().filter_map(|exception| open_exception(token, exception)).collect();
         view.replaces.retain(|name| limits.get(name.as_str()).is_some_and(|(_, other)| self.can_match(other)));
         view.by.retain(|entry| !token.labels.contains_key(Grouping::new(entry).label));
+        if let Some(by) = view.rate_by.as_deref_mut().filter(|by| by.values.is_some())
+            && let Some(own) = token.labels.get(&by.label)
+        {
+            by.values = Some([(own.clone(), by.quota_of(own).unwrap_or(by.fallback))].into());
+        }
         Some(view)
     }
 

@@ -33,7 +33,7 @@ pub(crate) struct Reserved {
     pub(crate) amount: Charge,
     /// When the units were reserved, in Unix milliseconds.
     pub(crate) at_ms: i64,
-    /// What the limits with `record` have counted; empty after the settlement.
+    /// What the meter has counted; empty after the settlement.
     pub(crate) recorded: RecordedUnits,
     /// The limits, with their status after the reservation.
     limits: Vec<LimitVerdict>,
@@ -153,7 +153,7 @@ impl Reserved {
         let mut reservation = self.reservation.take()?;
         let costs = charge.settled_costs();
         let actuals = Costs::new(Some(requests), &costs);
-        self.node.meter().correct(std::mem::take(&mut self.recorded).corrections(actuals));
+        self.node.meter().add_settlement(std::mem::take(&mut self.recorded).settle(actuals));
         if self.account.is_none() && self.hold.is_none() {
             self.node.router().refund_own(&mut reservation, actuals);
             if reservation.parts.is_empty() && self.lowered.is_empty() {

@@ -81,6 +81,13 @@ impl<'a> Items<'a> {
         let (mut capacity, mut pass) = (Capacity::UNKNOWN, Pass::default());
         let (mut blocked, mut denials) = (BTreeSet::new(), 0);
 
+        // The denial of a group that is too large would start a block, so read what fits first.
+        let free = self.request.cost_of(&[]);
+        let peek = self.request.to_decide(&labels, &inline, &free);
+        if peek.matching(&node.limits()).iter().any(|matched| matched.limit.lockout.is_some()) {
+            capacity = Capacity::of(&node.router().acquire_in(self.region, &peek).await?, self.request);
+        }
+
         // A repeated denial means that other requests compete for units, so the next group is halved.
         let mut is_contended = false;
         while denials < MAX_DENIALS && self.granted.len() < most {

@@ -306,7 +306,9 @@ impl AlertState {
 
         let AlertArgs { group, router, peers, view, budget_holds, meter, .. } = &self.args;
         let rules = evaluation.options.rules.iter().filter(|rule| rule.signal == Signal::BudgetUsed);
-        let Some(threshold) = rules.map(|rule| rule.fire).reduce(f64::min) else { return };
+        let has_warn_at = || router.limits().iter().any(|(_, limit)| limit.is_budget() && !limit.warn_at.is_empty());
+        let lowest = rules.map(|rule| rule.fire).reduce(f64::min);
+        let Some(threshold) = lowest.or_else(|| has_warn_at().then_some(f64::INFINITY)) else { return };
         let mut firing = BTreeMap::new();
         let version = group.state().read(|state| {
             for (subject, standing) in

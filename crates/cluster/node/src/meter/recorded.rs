@@ -1,40 +1,53 @@
-//! The ledger's key for a request, and the units that were recorded for a reservation.
+//! The ledger's key for a request, and what the meter has counted for a reservation.
 
 use jiff::Timestamp;
 use jiff::civil::date;
 use serde::{Deserialize, Serialize};
-use tollgate_ledger::{Subject, UsageAmount, UsageKey};
-use tollgate_limiter::{Costs, Limit, Unit};
+use tollgate_ledger::{Crossing, Subject, UsageAmount, UsageKey};
+use tollgate_limiter::{BucketId, Costs, Entitlement, Limit, Unit};
 use tollgate_router::request::Request;
-use tollgate_router::verdict::Verdict;
 
+use super::with_usage;
 use crate::alerts::budget_labels::shown_value;
 
-/// The estimates that were recorded for a reservation. They travel with it, so that any node can correct them.
+/// The estimates of a reservation in its limits with `record` or `warn_at`. They travel with it, so that any node can
+/// replace them with the actual units.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
-pub struct RecordedUnits(Vec<Estimate>);
+pub struct RecordedUnits(pub(super) Vec<Estimate>);
 
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
-struct Estimate {
-    key: UsageKey,
-    unit: Unit,
-    units: u64,
-    is_overage: bool,
+pub(super) struct Estimate {
+    pub(super) unit: Unit,
+    pub(super) units: u64,
+    /// `None` without `record`.
+    pub(super) key: Option<UsageKey>,
+    /// For a shadow limit.
+    pub(super) room: Option<Room>,
+    /// With `warn_at`: all of its percentages, and the usage before the reservation.
+    pub(super) crossing: Option<Crossing>,
+}
+
+/// The units that a shadow limit's bucket had left before a reservation.
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
+pub(super) struct Room {
+    pub(super) bucket: (BucketId, Entitlement),
+    pub(super) units: u64,
+    /// False if the reservation did not fit, so that the bucket was not charged.
+    pub(super) is_charged: bool,
+}
+
+/// What a settlement adds to the meter.
+#[derive(Default)]
+pub struct SettledUnits {
+    /// The differences between the actual and the recorded units.
+    pub corrections: Vec<(UsageKey, UsageAmount)>,
+    /// The actual units that a shadow bucket has not been charged, although some of them fit.
+    pub(super) straddling: Vec<((BucketId, Entitlement), u64, UsageKey)>,
+    pub(super) crossings: Vec<Crossing>,
 }
 
 impl RecordedUnits {
-    pub(super) fn new(request: &Request<'_>, verdict: &Verdict, now_ms: impl Fn() -> i64) -> Self {
-        let recorded = verdict.limits.iter().filter(|it| it.limit.record && !it.limit.algorithm.is_of_permits());
-        let estimates = recorded.map(|decided| Estimate {
-            key: usage_key(&decided.limit, request, now_ms()),
-            unit: decided.limit.unit.clone(),
-            units: request.costs.of(&decided.limit.unit).unwrap_or(0),
-            is_overage: !decided.allowed,
-        });
-        Self(estimates.collect())
-    }
-
-    /// Returns whether no limit of the reservation has `record`.
+    /// Returns whether no limit of the reservation has `record` or `warn_at`.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -44,12 +57,32 @@ impl RecordedUnits {
         self.0.append(&mut other.0);
     }
 
-    /// Returns the differences between the actual and the recorded units.
-    pub fn corrections(self, actuals: Costs<'_>) -> impl Iterator<Item = (UsageKey, UsageAmount)> {
-        self.0.into_iter().filter_map(move |Estimate { key, unit, units, is_overage }| {
-            let allowed = actuals.of(&unit)?.checked_signed_diff(units).filter(|difference| *difference != 0)?;
-            Some((key, UsageAmount { allowed, denied: 0, overage: if is_overage { allowed } else { 0 } }))
-        })
+    /// Replaces the estimates. A unit that `actuals` omits is spent as reserved.
+    pub fn settle(self, actuals: Costs<'_>) -> SettledUnits {
+        let mut settled = SettledUnits::default();
+        for Estimate { unit, units, key, room, crossing } in self.0 {
+            let actual = actuals.of(&unit).unwrap_or(units);
+            settled.crossings.extend(crossing.and_then(|before| {
+                let used = before.warning.used.saturating_add(actual);
+                with_usage(before, used, false)
+            }));
+
+            let Some(key) = key else { continue };
+            let allowed = actual.checked_signed_diff(units).unwrap_or(i64::MAX);
+            let overage = match room {
+                None => 0,
+                Some(room) if room.is_charged => actual.saturating_sub(room.units).try_into().unwrap_or(i64::MAX),
+                Some(room) => {
+                    settled
+                        .straddling
+                        .extend((room.units > 0 && actual > 0).then(|| (room.bucket, actual, key.clone())));
+                    allowed
+                }
+            };
+            let amount = UsageAmount { allowed, denied: 0, overage };
+            settled.corrections.extend((amount != UsageAmount::default()).then_some((key, amount)));
+        }
+        settled
     }
 }
 

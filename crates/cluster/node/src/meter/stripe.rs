@@ -1,13 +1,14 @@
 //! A bounded part of the meter's sums.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::mem;
 
 use tollgate_ledger::{Crossing, Subject, UsageAmount, UsageKey};
 use tollgate_limiter::{Key, Limit, Matched};
 use tollgate_router::request::Request;
 
-/// Beyond this size, new keys are summed under [`Subject::other`], and crossings wait for a key's next request.
+/// Beyond this size, new keys are summed under [`Subject::other`], and crossings wait for the next minute.
 const MAX_BYTES: usize = 8 << 20;
 
 /// The memory of an entry, apart from its labels.
@@ -24,8 +25,7 @@ pub(super) struct Stripe {
     /// By the [name](Stripe::name) of their requests, which is cheaper to find than their key.
     sums: BTreeMap<Box<[u8]>, (UsageKey, UsageAmount)>,
     corrections: BTreeMap<UsageKey, UsageAmount>,
-    /// The highest percentage that each name has reached.
-    reached: BTreeMap<Box<[u8]>, u8>,
+    noted: Noted,
     crossings: Vec<Crossing>,
     /// The shadow buckets with room for part of a cost that exceeded them, each with the sum of those costs.
     straddling: BTreeMap<Key, (Matched, UsageKey)>,
@@ -34,9 +34,30 @@ pub(super) struct Stripe {
     name: Vec<u8>,
 }
 
+/// The hashes of the crossings that were reported in the current minute. Every request of a key near its quota repeats
+/// one, which the ledger would only discard.
+#[derive(Default)]
+struct Noted {
+    minute: i64,
+    hashes: BTreeSet<u64>,
+}
+
+impl Noted {
+    const MAX_HASHES: usize = 100_000;
+
+    /// Returns whether the name is new.
+    fn insert(&mut self, name: &[u8], now_ms: i64) -> bool {
+        let minute = now_ms.div_euclid(60_000);
+        if minute != self.minute || self.hashes.len() >= Self::MAX_HASHES {
+            *self = Self { minute, hashes: BTreeSet::new() };
+        }
+        self.hashes.insert(BuildHasherDefault::<DefaultHasher>::default().hash_one(name))
+    }
+}
+
 impl Stripe {
     pub(super) fn is_empty(&self) -> bool {
-        self.bytes == 0
+        self.bytes == 0 && self.straddling.is_empty()
     }
 
     /// Writes what determines a request's [`UsageKey`] to the buffer.
@@ -83,27 +104,17 @@ impl Stripe {
         *self.corrections.entry(key).or_default() += amount;
     }
 
-    /// Adds the crossing of a request, unless an earlier one of its key has reached the same percentages.
-    pub(super) fn warn(
-        &mut self,
-        limit: &Limit,
-        request: &Request<'_>,
-        now_ms: i64,
-        percent: u8,
-        crossing: impl FnOnce() -> Option<Crossing>,
-    ) {
+    /// Returns whether a request's key has newly reached this many percentages. That is cheaper than its crossing.
+    pub(super) fn note_request(&mut self, limit: &Limit, request: &Request<'_>, reached: usize, now_ms: i64) -> bool {
         self.name(limit, request, now_ms);
-        let before = self.reached.get(self.name.as_slice()).copied().unwrap_or(0);
-        if limit.warn_at.iter().any(|reached| (before + 1..=percent).contains(reached))
-            && self.allocate(self.name.len())
-        {
-            self.reached.insert(self.name.as_slice().into(), percent);
-            crossing().into_iter().for_each(|crossing| self.add_crossing(crossing));
-        }
+        self.name.push(reached as u8);
+        self.noted.insert(&self.name, now_ms)
     }
 
-    pub(super) fn add_crossing(&mut self, crossing: Crossing) {
-        if self.allocate(crossing.warning.labels.values().map(|value| value.len() + ENTRY_BYTES).sum()) {
+    pub(super) fn add_crossing(&mut self, crossing: Crossing, now_ms: i64) {
+        let name = [&crossing.bucket.to_le_bytes()[..], &crossing.percents].concat();
+        let bytes = crossing.warning.labels.values().map(|value| value.len() + ENTRY_BYTES).sum();
+        if self.noted.insert(&name, now_ms) && self.allocate(bytes) {
             self.crossings.push(crossing);
         }
     }
@@ -116,18 +127,14 @@ impl Stripe {
         }
     }
 
-    pub(super) fn has_straddling(&self) -> bool {
-        !self.straddling.is_empty()
-    }
-
     pub(super) fn take_straddling(&mut self) -> impl Iterator<Item = (Matched, UsageKey)> + use<> {
         mem::take(&mut self.straddling).into_values()
     }
 
-    /// Removes everything but the buckets that remain to be charged.
+    /// Removes everything but the buckets that remain to be charged, and the noted crossings.
     pub(super) fn take(&mut self) -> Self {
-        let straddling = mem::take(&mut self.straddling);
-        mem::replace(self, Self { straddling, ..Self::default() })
+        let (straddling, noted) = (mem::take(&mut self.straddling), mem::take(&mut self.noted));
+        mem::replace(self, Self { straddling, noted, ..Self::default() })
     }
 
     pub(super) fn drain_into(self, amounts: &mut Vec<(UsageKey, UsageAmount)>, crossings: &mut Vec<Crossing>) {

@@ -31,7 +31,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use ractor::ActorRef;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Semaphore, oneshot, watch};
 use tollgate_alerts::AlertOptions;
 use tollgate_auth::{TokenKey, Tokens};
 use tollgate_limiter::{Budget, Costs, Limits};
@@ -89,6 +89,10 @@ use crate::node::supervisor_msg::SupervisorMsg;
 
 /// Polling interval during startup and shutdown.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
+
+/// How often, and how far apart, a settlement of recorded units is repeated until its outcome is known.
+const OUTCOME_ATTEMPTS: u32 = 10;
+const OUTCOME_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A running node.
 ///
@@ -205,11 +209,24 @@ impl Node {
 
         // A separate task, so that a client disconnect cannot leave the reservation partly settled.
         let (router, spent) = (Arc::clone(&self.router), reservation.spent(actuals));
-        let (meter, corrections) = (Arc::clone(&self.meter), Vec::from_iter(recorded.corrections(actuals)));
-        let settling =
-            tokio::spawn(
-                async move { router.settle(&reservation, &spent).await.inspect(|_| meter.correct(corrections)) },
-            );
+        let request = (!recorded.is_empty()).then(|| self.environment.entropy.bits());
+        let (meter, settled_units, (reply, settling)) =
+            (Arc::clone(&self.meter), recorded.settle(actuals), oneshot::channel());
+        tokio::spawn(async move {
+            let mut settled = router.settle(&reservation, &spent, request).await;
+            drop(reply.send(settled.clone()));
+
+            // The settlement may have committed. The client's retry would then be rejected, and correct nothing.
+            for _ in 0..OUTCOME_ATTEMPTS {
+                if request.is_some() && settled == Err(SettleReservationError::Unavailable) {
+                    tokio::time::sleep(OUTCOME_INTERVAL).await;
+                    settled = router.settle(&reservation, &spent, request).await;
+                }
+            }
+            if settled.is_ok() {
+                meter.add_settlement(settled_units);
+            }
+        });
         settling.await.unwrap_or(Err(SettleReservationError::Unavailable))
     }
 

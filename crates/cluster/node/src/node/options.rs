@@ -38,7 +38,7 @@ pub struct NodeOptions {
     pub location: Location,
     /// Number of shards, 1 to [`MAX_SHARDS`](tollgate_limiter::MAX_SHARDS). Fixed at cluster creation.
     pub shards: u32,
-    /// Number of job groups, at most [`MAX_JOB_GROUPS`]; 0 disables batch jobs. Fixed at cluster creation.
+    /// Number of job groups, at most [`MAX_JOB_GROUPS`]; 0 disables batch jobs and the ledger. Fixed at cluster creation.
     pub job_groups: u32,
     /// Number of replicas per shard in a new cluster, at least 1.
     pub replication: u32,

@@ -44,13 +44,14 @@ impl Router {
         Part { receipt, unit: Unit::default(), expires: at.map(|at| at.plus(ttl_ns)), inline: None }
     }
 
-    /// Settles a reservation, once.
+    /// Settles a reservation, once. Only a retry with the same `request` ID can succeed again.
     pub fn settle<'a>(
         &'a self,
         reservation: &'a Reservation,
         spent: &'a [UnitsSpent],
+        request: Option<u128>,
     ) -> BoxFuture<'a, Result<Vec<Settled>, SettleReservationError>> {
-        Box::pin(async move { self.settler.settle(reservation, spent, &self.renewer).await })
+        Box::pin(async move { self.settler.settle(reservation, spent, (request, &self.renewer)).await })
     }
 
     /// Settles a reservation that has never left this node. Only its holder can settle it, so the parts whose cost was
@@ -64,7 +65,7 @@ impl Router {
         let (spent, mut changed) = (reservation.spent(actuals), reservation.clone());
         changed.parts.retain(|part| part.receipt.is_of_permit() || part.unused(actuals) != Some(0));
         if changed.permits().next().is_some() {
-            self.settle(&changed, &spent).await?;
+            self.settle(&changed, &spent, None).await?;
         } else if !changed.parts.is_empty() {
             return Box::pin(self.settler.settle_completely(&changed, &spent)).await;
         }

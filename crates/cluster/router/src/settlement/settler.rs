@@ -102,15 +102,16 @@ impl Settler {
     ///
     /// The part with the smallest key decides which request wins, and the other parts follow that request. Any retry
     /// therefore completes an interrupted settlement. It uses the recorded usage for the first part's unit, and its own
-    /// for other units.
+    /// for other units. A retry with the winner's `request` ID succeeds again; `None` draws a new ID.
     pub async fn settle(
         self: &Arc<Self>,
         reservation: &Reservation,
         spent: &[UnitsSpent],
-        renewer: &Renewer,
+        (request, renewer): (Option<u128>, &Renewer),
     ) -> Result<Vec<Settled>, SettleReservationError> {
         self.check_debt(reservation, spent)?;
-        let mut settlements = reservation.settlements(self.shards.environment.entropy.bits(), spent);
+        let mut settlements =
+            reservation.settlements(request.unwrap_or_else(|| self.shards.environment.entropy.bits()), spent);
         self.bound_debts(&mut settlements);
         let (Some((first, others)), false) = (settlements.split_first(), Planted::TwoWinnersOfASettlement.is_made())
         else {

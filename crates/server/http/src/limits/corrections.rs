@@ -52,8 +52,14 @@ pub(crate) async fn correct(
 ) -> Result<(HeaderMap, axum::Json<CorrectionAnswer>), ProblemResponse> {
     let (limit, region, mut bucket) = select(&api_service, &name, parameters)?;
     let hidden = HiddenLabels::reveal(&api_service, &permissions, &mut bucket.labels).await?;
-    let correction =
-        correction_of(&request, limit.rate_by.as_deref().map_or(limit.algorithm.capacity(), RateBy::largest_quota))?;
+    let capacity = limit.rate_by.as_deref().map_or(limit.algorithm.capacity(), RateBy::largest_quota);
+    let correction = match correction_of(&request, capacity) {
+        Ok(correction) => correction,
+        Err(_) => {
+            let before = read_changed(&api_service, &permissions, (&limit, bucket.clone()), &hidden).await;
+            correction_of(&request, capacity.saturating_add(before.map_or(0, |bucket| bucket.credits)))?
+        }
+    };
     let effect = api_service.node().correct_bucket((region.as_ref(), &bucket), correction, None).await;
     let effect = effect.map_err(|error| correction_problem(&error))?;
 
@@ -64,8 +70,8 @@ pub(crate) async fn correct(
 
 /// Grants credits to a bucket.
 ///
-/// They raise its capacity until its current window ends. In a sliding window, they last for one period from the first
-/// of them. Pass all of the limit's `by` labels as query parameters. The request is safe to retry with the same `id`.
+/// They raise its capacity until its current window ends. In a sliding window, they last for one period.
+/// Pass all of the limit's `by` labels as query parameters. The request is safe to retry with the same `id`.
 #[cfg_attr(test, utoipa::path(
     post, path = "/v1/buckets/{limit}/credits", request_body = CreditsRequest,
     params(

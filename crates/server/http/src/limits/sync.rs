@@ -7,11 +7,11 @@ use std::time::Duration;
 use axum::Json;
 use axum::extract::State;
 use axum::http::HeaderMap;
-use tollgate_api::{ChangedLimit, Problem, SyncAnswer, SyncRequest, parse_json};
+use tollgate_api::{ChangedLimit, FieldError, Problem, SyncAnswer, SyncRequest, parse_json};
 use tollgate_api_service::ApiService;
 use tollgate_config::document_from_limit;
 use tollgate_limiter::{Limit, LimitName};
-use tollgate_node::{ChangeError, MAX_LIMITS};
+use tollgate_node::{ChangeError, MAX_LIMITS, renames};
 
 use super::background::Background;
 use super::definitions::Reading;
@@ -99,7 +99,15 @@ fn compare(
     }
 
     let (place, mut written): (fn(usize) -> String, _) = (|index| format!("limits[{index}]"), Vec::new());
-    for (index, limit) in Proposal::new(&remaining, request.limits, reading, place)?.proposed.into_iter().enumerate() {
+    let proposed = Proposal::new(&remaining, request.limits, reading, place)?.proposed;
+    let gone = difference.pruned.iter().filter_map(|name| Some(&**present.limits.get(name.as_str())?.1)).collect();
+    let new = Vec::from_iter(proposed.iter().filter(|limit| present.limits.get(limit.name.as_str()).is_none()));
+    if let Some((old, new)) = renames(gone, &new).first() {
+        let index = proposed.iter().position(|limit| limit.name == *new).unwrap_or_default();
+        let problem = format!("a change from `{old}` to `{new}` resets the usage of `{old}`, which is pruned");
+        guard.check_loss(Some(FieldError::new("name", problem)), &place(index))?;
+    }
+    for (index, limit) in proposed.into_iter().enumerate() {
         guard.check(node, &limit, &place(index))?;
         let after = document_from_limit(&limit);
         match present.limits.get(limit.name.as_str()) {

@@ -26,8 +26,9 @@ const PAGE_ROWS: usize = 5_000;
 
 /// Reports the recorded usage of a limit's keys.
 ///
-/// The limit needs `record: true`. Pass some of its `by` labels as query parameters to select keys. A bound token sees
-/// only its own keys. Days are those of the limit's `calendar`, or else UTC.
+/// The limit needs `record: true`. Pass some of its `by` labels as query parameters to select keys, with `label.` in
+/// front of a name such as `format` that is also a parameter's. A bound token sees only its own keys.
+/// Days are those of the limit's `calendar`, or else UTC.
 ///
 /// A response in JSON is one page, and `next` leads to the rest. A response in CSV has all rows.
 #[cfg_attr(test, utoipa::path(

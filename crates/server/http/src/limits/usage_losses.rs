@@ -28,7 +28,11 @@ impl UsageGuard {
 
     /// Checks a limit that the request has in the field `place`, which is empty for its whole body.
     pub(crate) fn check(self, node: &Node, limit: &Limit, place: &str) -> Result<(), Problem> {
-        let Some(loss) = usage_loss(node, limit).filter(|_| self.is_set) else { return Ok(()) };
+        self.check_loss(usage_loss(node, limit), place)
+    }
+
+    pub(super) fn check_loss(self, loss: Option<FieldError>, place: &str) -> Result<(), Problem> {
+        let Some(loss) = loss.filter(|_| self.is_set) else { return Ok(()) };
         let loss = if place.is_empty() { loss } else { loss.within(place) };
         Err(Problem { field: Some(loss.field.clone()), ..problem(StatusCode::CONFLICT, loss.to_string()) })
     }

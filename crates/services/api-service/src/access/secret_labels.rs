@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use tollgate_auth::Tokens;
-use tollgate_limiter::{Limit, Limits, Pattern, Selector};
+use tollgate_limiter::{Limit, Limits, Pattern, RateBy, Selector};
 
 use super::{Permissions, TOKEN_LABEL, is_llm_endpoint};
 use crate::ApiService;
@@ -25,7 +25,7 @@ impl ApiService {
         permissions.view_of(limit, limits).map(|view| self.hide_secrets(permissions, view))
     }
 
-    /// Replaces each secret in `match` and `except` by its hash, unless the caller is an admin.
+    /// Replaces each secret in `match`, `except` and `rate_by` by its hash, unless the caller is an admin.
     pub(crate) fn hide_secrets(&self, permissions: &Permissions, mut limit: Limit) -> Limit {
         if self.is_admin(permissions) {
             return limit;
@@ -46,6 +46,11 @@ impl ApiService {
             if !patterns.iter().eq(any_of.iter()) {
                 *any_of = patterns.into();
             }
+        }
+        if let Some(RateBy { label, values: Some(values), .. }) = limit.rate_by.as_deref_mut() {
+            let shown =
+                |(value, quota): (&String, &u64)| (shown_label(&tokens, label, value, true).to_string(), *quota);
+            *values = values.iter().map(shown).collect();
         }
         limit
     }

@@ -31,7 +31,11 @@ impl LlmProxy {
             let SpendAmount { calls, input_tokens: input, output_tokens: output, cost_micros, .. } =
                 amount.unwrap_or_default();
             let charge = Charge { input, exempt_input: 0, output, cost_micros };
-            usage.extend(recorded.corrections(Costs::new(Some(calls), &charge.settled_costs())));
+
+            // The corrections go to the ledger under the batch's ID, so that a repetition does not count them again.
+            let mut settled = recorded.settle(Costs::new(Some(calls), &charge.settled_costs()));
+            usage.append(&mut settled.corrections);
+            self.api_service().node().meter().add_settlement(settled);
 
             // A recovered or restored cluster may never have charged the reservation.
             let reservation = reservation.filter(|_| cluster == self.api_service().node().cluster());

@@ -107,7 +107,7 @@ async fn a_flood_of_denied_requests_takes_no_permit_from_the_others() {
             );
             cluster.nodes[&node]
                 .router()
-                .settle(&reservation, &reservation.spent(Costs::of_requests(cost)))
+                .settle(&reservation, &reservation.spent(Costs::of_requests(cost)), None)
                 .await
                 .unwrap();
         };

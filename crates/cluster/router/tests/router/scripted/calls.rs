@@ -60,7 +60,7 @@ impl Client {
             (Costs::new(Some(cost), &others), || self.reservation.as_ref().expect("a reservation"));
         match command {
             "acquire" => self.acquire(arguments, costs).await,
-            "settle" => match router.settle(reservation(), &reservation().spent(costs)).await {
+            "settle" => match router.settle(reservation(), &reservation().spent(costs), None).await {
                 Ok(units) => units
                     .iter()
                     .map(|of| format!("{}: {} refunded, {} charged\n", of.unit, of.returned, of.charged))

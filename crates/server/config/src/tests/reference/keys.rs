@@ -11,11 +11,13 @@ const CRATES: [&str; 6] =
     ["server/config", "services/notify", "api", "domain/adaptive", "domain/alerts", "domain/auth"];
 
 /// The keys that accept more than their field's type, because a limit is read through its written form.
-const WRITTEN_TYPES: [(&str, &str); 4] = [
+const WRITTEN_TYPES: [(&str, &str); 6] = [
     ("limits[].by", "string or list of string"),
     ("limits[].except", "map of patterns, or list of such maps"),
+    ("limits[].lockout", "duration or list of duration"),
     ("limits[].rate", "rate"),
     ("limits[].replaces", "string or list of string"),
+    ("limits[].warn_at", "integer or list of integer"),
 ];
 
 /// One key, with the keys nested in it.
@@ -55,7 +57,8 @@ struct Types(BTreeMap<String, Item>);
 impl Types {
     fn read() -> Self {
         let mut types = BTreeMap::new();
-        for folder in CRATES.map(|name| repository(&format!("crates/{name}/src"))) {
+        let folders = CRATES.map(|name| repository(&format!("crates/{name}/src")));
+        for folder in folders.into_iter().chain([repository("crates/api/src/limit_document")]) {
             let files = fs::read_dir(folder).expect("the crate exists").map(|entry| entry.expect("an entry").path());
             for file in files.filter(|file| file.extension().is_some_and(|extension| extension == "rs")) {
                 for item in syn::parse_file(&fs::read_to_string(file).expect("a text file")).expect("Rust").items {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::http::StatusCode;
 use jiff::tz::TimeZone;
 use jiff::{SignedDuration, Timestamp};
-use tollgate_api::{FieldError, Problem, UsageAnswer, UsageRow, validate_labels, validate_prefix};
+use tollgate_api::{FieldError, Problem, UsageAnswer, UsageRequest, UsageRow, validate_labels, validate_prefix};
 use tollgate_api_service::{AccessError, ApiService, Permissions, TOKEN_LABEL};
 use tollgate_limiter::{Limit, LimitName};
 use tollgate_llm_proxy::LlmProxy;
@@ -55,6 +55,8 @@ impl Report {
         mut labels: BTreeMap<String, String>,
     ) -> Result<Self, Problem> {
         let [by, since, until, after, prefix] = ["by", "since", "until", "after", "prefix"].map(|it| labels.remove(it));
+        let unescaped = |name: String| name.strip_prefix(UsageRequest::LABEL_ESCAPE).map(str::to_owned).unwrap_or(name);
+        let mut labels = BTreeMap::from_iter(labels.into_iter().map(|(name, value)| (unescaped(name), value)));
         let node = proxy.api_service().node();
         let limit = node.limits().get(&name).map(|(_, limit)| Arc::clone(limit));
         if LimitName::new(name.as_str()).is_err() || permissions.is_bound() && limit.is_none() {
@@ -239,7 +241,9 @@ fn confine(
     };
     let is_apart = |(name, value): &(&String, &String)| limit.counts_by(name) || is_matched_alone(name, value);
     let has_whole_key = limit.groupings().all(|by| token.labels.contains_key(by.label));
-    let is_own = identity.iter().all(is_apart) || has_whole_key && identity.iter().any(is_apart);
+    let is_own = token.labels.is_empty()
+        || token.labels.iter().any(|label| is_apart(&label)) && identity.iter().all(is_apart)
+        || has_whole_key && identity.iter().any(is_apart);
 
     let token_name = labels.get(TOKEN_LABEL);
     let is_confused =
