@@ -5,6 +5,7 @@ mod cpu;
 mod flood;
 mod memory;
 pub(crate) mod node;
+mod plans;
 mod replacements;
 mod sampling;
 mod tails;
@@ -35,6 +36,7 @@ enum Part {
     Memory,
     Replacements,
     Flood,
+    Plans,
 }
 
 impl Part {
@@ -46,6 +48,7 @@ impl Part {
             Self::Memory => "cargo xtask bench scale --only memory",
             Self::Replacements => "cargo xtask bench scale --only replacements",
             Self::Flood => "cargo xtask bench scale --only flood",
+            Self::Plans => "cargo xtask bench scale --only plans",
         }
     }
 }
@@ -61,6 +64,7 @@ pub(crate) fn scale(args: &ScaleArgs) -> Result<()> {
             Part::Memory => memory::measure(&binary)?,
             Part::Replacements => replacements::measure(&binary)?,
             Part::Flood => flood::measure(&binary)?,
+            Part::Plans => plans::measure(&binary)?,
         };
         let table = row::table(&rows);
         println!("\n{table}");

@@ -64,15 +64,20 @@ pub(super) struct Node {
 
 impl Node {
     pub(super) fn start(binary: &Path, limits: &[&'static Limit]) -> Result<Self> {
-        Self::start_beside(binary, limits, Vec::new())
+        Self::start_edited(binary, limits, |_| {})
     }
 
-    /// Starts a node that also has the limits in the documents `others`.
-    pub(super) fn start_beside(binary: &Path, limits: &[&'static Limit], others: Vec<Value>) -> Result<Self> {
+    /// Starts a node after `edit` has changed the documents of its limits.
+    pub(super) fn start_edited(
+        binary: &Path,
+        limits: &[&'static Limit],
+        edit: impl FnOnce(&mut Vec<Value>),
+    ) -> Result<Self> {
         let first = workload(limits[0], 1);
         let mut config = first.patient_config();
-        let documents = limits.iter().map(|limit| workload(limit, 1).config()["limits"][0].take());
-        config["limits"] = documents.chain(others).collect::<Value>();
+        let mut documents = limits.iter().map(|limit| workload(limit, 1).config()["limits"][0].take()).collect();
+        edit(&mut documents);
+        config["limits"] = documents.into();
         let deployment = servers::tollgate(binary, &first, with_capacity(config))?;
         Ok(Self { http: deployment.servers[0].address(), deployment })
     }
@@ -142,8 +147,13 @@ impl Node {
 
     /// Runs the closed-loop generator for a second.
     pub(super) fn saturate(&mut self, workload: &Workload) -> Result<Sample> {
+        self.run_for(workload, Duration::from_secs(1))
+    }
+
+    /// Runs the generator, after a warm-up of a fifth of `duration`.
+    pub(super) fn run_for(&mut self, workload: &Workload, duration: Duration) -> Result<Sample> {
         self.deployment.request = requests::tollgate(workload);
-        let sample = generator::measure_for(&self.deployment, workload, Duration::from_secs(1))?;
+        let sample = generator::measure_for(&self.deployment, workload, duration)?;
         ensure!(sample.denials == 0, "{} requests were denied", sample.denials);
         Ok(sample)
     }

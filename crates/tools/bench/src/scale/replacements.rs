@@ -35,7 +35,7 @@ fn start(binary: &Path, customers: u32) -> Result<Node> {
         let name = format!("customer{number}");
         json!({"name": name, "match": {"user": name}, "replaces": LIVE.name, "rate": "1000/hour"})
     };
-    let mut node = Node::start_beside(binary, &[&LIVE], (0..customers).map(own_limit).collect())?;
+    let mut node = Node::start_edited(binary, &[&LIVE], |limits| limits.extend((0..customers).map(own_limit)))?;
     node.fill(&LIVE, USERS)?;
     node.wait_until_idle()?;
     Ok(node)
