@@ -46,6 +46,7 @@ macro_rules! examples {
 examples! {
     quickstart: "docs/quickstart.md", after [], prints ["0/2", "exit 1", "chat.completion"], errors ["429"];
     adaptive_batching: "docs/guides/adaptive-batching.md", after [NODE], prints [r#""granted":3"#], errors [];
+    api_plans: "docs/guides/api-plans.md", after [], prints ["99000/100000", "500 of 1500 left", "login 429", r#""used":1000"#], errors ["429", "429"];
     batch_jobs: "docs/guides/batch-jobs.md", after [NODE, PROVIDER], prints ["row-2", "succeeded", "Summarise Arrived"], errors [];
     budgets: "docs/guides/budgets.md", after [NODE, PROVIDER], prints ["chat.completion", "$800.00/month", "TOTAL", "nothing to correct", "/100000"], errors [];
     console: "docs/guides/console.md", after [NODE], prints ["tg_", "POST /v1/acquire"], errors [];
