@@ -9,6 +9,9 @@ export function download(filename, content) {
   setTimeout(() => URL.revokeObjectURL(url), 60_000);
 }
 
+/** Restores the byte order mark that Excel needs for non-ASCII text, which decoding removed. @param {string} filename @param {string} csv */
+export const downloadReport = (filename, csv) => download(filename, /[^\0-\x7f]/.test(csv) ? `\ufeff${csv}` : csv);
+
 /** @param {unknown[][]} rows */
 export const toCsv = (rows) => rows.map((row) => `${row.map(csvCell).join(",")}\r\n`).join("");
 

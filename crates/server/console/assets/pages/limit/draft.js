@@ -1,6 +1,6 @@
 // Converts between a limit's definition and the values of the editor's form.
 
-import { FieldError } from "../../kit.js";
+import { FieldError, ungrouped } from "../../kit.js";
 import { exceptionsOf, isBan } from "../limits/describe.js";
 import { formatList, parseList } from "./lists.js";
 
@@ -21,6 +21,7 @@ const DEFAULTS = {
   per: "",
   burst_limit: "",
   calendar: "",
+  anchor: "",
   ttl: "",
   max_debt: "",
   max_loss: "",
@@ -28,6 +29,7 @@ const DEFAULTS = {
   consistency: "exact",
   on_unavailable: "error",
   shadow: false,
+  record: false,
   adaptive: false,
   shared_strict: false,
 };
@@ -45,6 +47,23 @@ function parsePatterns(text, field) {
 
 /** @param {Record<string, string>} conditions @param {string} field */
 const parseConditions = (conditions, field) => mapValues(conditions, (text) => parsePatterns(text, field));
+
+/** @param {string} text @param {string} field @param {string} problem */
+function parseWhole(text, field, problem) {
+  if (!/^\d+$/.test(text)) throw new FieldError(field, problem);
+  return BigInt(text);
+}
+
+/** @param {Record<string, string>} rates @param {object} [stored] */
+function parsePlans(rates, stored = {}) {
+  // The form removes the spaces around a name, but a stored name must keep them.
+  const names = new Map(Object.keys(stored).map((name) => [name.trim(), name]));
+  const plans = Object.entries(rates).map(([name, text]) => [
+    names.get(name) ?? name,
+    parseWhole(ungrouped(text), "rate_by.values", "Each plan needs a whole number, such as 100000."),
+  ]);
+  return plans.length ? Object.fromEntries(plans) : undefined;
+}
 
 /**
  * A burst that equals the rate follows it, or else a new rate would leave the capacity unchanged. The node gives a ban
@@ -67,6 +86,11 @@ export const toValues = (limit) => ({
   except: exceptionsOf(limit).map((conditions) => mapValues(conditions, formatList)),
   replaces: formatList(limit.replaces),
   by: formatList(limit.by),
+  rate_by: undefined,
+  "rate_by.label": limit.rate_by?.label ?? "",
+  "rate_by.values": mapValues(limit.rate_by?.values ?? {}, String),
+  lockout: formatList(limit.lockout),
+  warn_at: [limit.warn_at ?? []].flat().join(", "),
   slices: Boolean(limit.slices),
   "slices.max_share": limit.slices?.max_share,
   "slices.ttl": limit.slices?.ttl,
@@ -78,10 +102,17 @@ export function toLimit(values, base) {
   limit.match = Object.keys(values.match).length ? parseConditions(values.match, "match") : undefined;
   const except = values.except.map((/** @type {any} */ conditions) => parseConditions(conditions, "except"));
   limit.except = except.length > 1 ? except : except[0];
-  for (const name of ["replaces", "by"]) {
+  for (const name of ["replaces", "by", "lockout", "warn_at"]) {
     const list = parseList(values[name], name);
     limit[name] = list.length ? list : undefined;
   }
+  limit.warn_at &&= limit.warn_at.map((/** @type {string} */ text) =>
+    parseWhole(text.replace(/ ?%$/, ""), "warn_at", "Enter whole percentages, such as 80, 100."),
+  );
+  const label = values["rate_by.label"];
+  limit.rate_by = label
+    ? { label, values: parsePlans(values["rate_by.values"] ?? {}, base.rate_by?.values) }
+    : undefined;
   for (const [name, fallback] of Object.entries(DEFAULTS)) {
     const value = typeof values[name] === "string" ? values[name].trim() : values[name];
     limit[name] = value === fallback ? undefined : value;
@@ -109,6 +140,8 @@ export function sideEffects(before, after) {
     before.match && !after.match && "Without conditions, the limit applies to every request. ",
     before.except && !after.except && "Without exceptions, no matching request is exempt. ",
     restored.length > 0 && `The limit no longer replaces ${restored.join(", ")}. `,
+    before.rate_by && !after.rate_by && "Without plans, every request gets the same rate. ",
+    before.record && !after.record && "Usage is no longer recorded. ",
     !before.shadow && after.shadow && "In shadow mode, the limit stops denying requests. ",
   ].filter(Boolean);
 }

@@ -89,7 +89,7 @@ function editor(page, initial, stored) {
 
   /** @type {ReturnType<typeof form>} */
   const body = form({
-    fields: [shared && draftNotice(base, initial, stored), limitFields(!stored), status, reach],
+    fields: [shared && draftNotice(base, initial, stored), limitFields(!stored, base), status, reach],
     submit: stored ? "Save changes" : "Create limit",
     scope: "admin",
     actions: button("Cancel", { href: stored ? href("limit", { name: initial.name }) : href("limits") }),
@@ -198,7 +198,11 @@ function remember(draft, stored) {
     const limit = draft();
     const text = toJson(limit);
     const conditions = [limit.match ?? {}, ...exceptionsOf(limit)].flatMap((labels) => Object.entries(labels));
-    const canShare = encodeURIComponent(text).length <= MAX_DRAFT_LENGTH && !conditions.some(isSecret);
+    const hasSecretPlan = Object.keys(limit.rate_by?.values ?? {}).some((plan) =>
+      isSecret([limit.rate_by.label, plan]),
+    );
+    const canShare =
+      encodeURIComponent(text).length <= MAX_DRAFT_LENGTH && !conditions.some(isSecret) && !hasSecretPlan;
     query.set({ draft: canShare ? text : null, version: stored?.version });
   } catch {
     // The URL keeps the last complete draft.

@@ -23,7 +23,7 @@ const hasRate = (values) => values.algorithm !== "concurrency";
 const hasPeriod = (rate) => typeof rate === "string" && /^\d.*(\/|\bper\b)/i.test(rate);
 
 function rateField() {
-  const hint = "Such as 100 or 100/min. 0 bans matching requests.";
+  const hint = "Such as 100 or 100/min. 0 bans matching requests without a plan.";
   const invalid = "Enter a whole number, such as 1000, or a rate, such as 100/min.";
   const number = numberField({ ...UNITS, name: "rate", label: "Rate", required: true, when: hasRate, hint, invalid });
   const { el, get, check } = number;
@@ -34,8 +34,8 @@ function rateField() {
   });
 }
 
-/** @param {boolean} isNew */
-export const limitFields = (isNew) => [
+/** @param {boolean} isNew @param {any} [limit] The definition that the form starts with. */
+export const limitFields = (isNew, limit = {}) => [
   textField({ name: "name", label: "Name", required: true, disabled: !isNew, half: true }),
   textField({
     name: "by",
@@ -69,7 +69,7 @@ export const limitFields = (isNew) => [
     name: "algorithm",
     label: "Algorithm",
     options: ALGORITHMS,
-    hint: "Automatic is a sliding window for a period of a minute or more without a burst, and otherwise a token bucket.",
+    hint: "Automatic is a sliding window for plans or a period of a minute or more without a burst, and otherwise a token bucket.",
   }),
   rateField(),
   textField({
@@ -112,8 +112,55 @@ export const limitFields = (isNew) => [
     suggestions: ["tokens", "cost_micros"],
   }),
   checkField({ name: "shadow", label: "Shadow mode", hint: "Count and report, but never deny." }),
+  planSection(limit),
   disclosure("Advanced", h("div.fields", advancedFields())),
 ];
+
+/** These fields stay visible with every algorithm, because saving drops a hidden field. @param {any} limit */
+function planSection({ rate_by, anchor, warn_at, lockout, record }) {
+  const fields = [
+    textField({
+      name: "rate_by.label",
+      label: "Plan label",
+      half: true,
+      placeholder: "None",
+      errors: ["rate_by"],
+      hint: "Selects the rate of a window.",
+    }),
+    textField({
+      name: "anchor",
+      label: "Billing day label",
+      half: true,
+      placeholder: "None",
+      hint: "Holds the day a month starts.",
+    }),
+    labelsField({
+      name: "rate_by.values",
+      label: "Plans",
+      noun: "plan",
+      when: (values) => values["rate_by.label"],
+      hint: "For example, pro = 100000. Leave empty if the label holds the number. Other requests get the rate above.",
+    }),
+    textField({
+      name: "warn_at",
+      label: "Warn at",
+      half: true,
+      placeholder: "Never",
+      hint: "Percentages, such as 80, 100.",
+    }),
+    textField({
+      name: "lockout",
+      label: "Lockout",
+      half: true,
+      placeholder: "None",
+      hint: "Durations, such as 15m, 1h.",
+    }),
+    checkField({ name: "record", label: "Record usage", hint: "Store each key's allowed and denied units." }),
+  ];
+  const section = disclosure("Plans, usage and lockouts", h("div.fields", fields));
+  section.toggleAttribute("open", Boolean(rate_by || anchor || warn_at || lockout || record));
+  return section;
+}
 
 const advancedFields = () => [
   textField({ name: "prefix", label: "Prefix", half: true, placeholder: "Every prefix" }),

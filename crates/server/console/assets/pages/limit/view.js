@@ -17,6 +17,7 @@ import {
   query,
   toJson,
   update,
+  userText,
 } from "../../kit.js";
 import { limitActions, whyReadOnly } from "../limits/changes.js";
 import { recentDecisions } from "../limits/decisions.js";
@@ -39,6 +40,9 @@ const PARENT = { page: "limits", title: "Limits" };
 
 /** Thousands of limits can replace one, so only the first are listed. */
 const MAX_REPLACING = 5;
+
+/** The editor lists all plans, of which a limit can have 1,000. */
+const MAX_PLANS = 8;
 
 /** @param {import("../../kit.js").Page} page @param {string} name */
 export function render(page, name) {
@@ -112,8 +116,10 @@ async function find(name) {
 /** @param {any} limit */
 function actions(limit) {
   const { name } = limit;
+  const exportUsage = async () => (await import("./export.js")).exportUsage(limit);
   const more = limitActions(limit, () => navigate(href("limits"))).filter(({ label }) => label !== "Edit");
   return [
+    limit.record && button("Export usage", { icon: "download", scope: "read", onclick: exportUsage }),
     button("Try it", { icon: "play", scope: "acquire", href: href("try", { example: name }) }),
     button("Edit", {
       kind: "primary",
@@ -137,6 +143,18 @@ function replacedBy({ name, shadow }, { limits, total }) {
   ];
 }
 
+/** @param {{label: string, values?: Record<string, number>}} rateBy @param {string} [unit] */
+function plansOf({ label, values }, unit) {
+  if (!values) return `The label ${label} holds the rate`;
+  const plans = Object.entries(values).sort(([, a], [, b]) => Number(a) - Number(b));
+  return [
+    plans
+      .slice(0, MAX_PLANS)
+      .map(([plan, rate]) => h("div", userText(`${label}=${plan}`), h("div.sub", amount(rate, unit)))),
+    plans.length > MAX_PLANS && h("div.muted", fmt.count(plans.length - MAX_PLANS, "more plan")),
+  ];
+}
+
 /** @param {any} limit @param {{limits: any[], total: number}} replacing */
 function definitionOf(limit, replacing) {
   const { source, slices, unit, replaces = [] } = limit;
@@ -150,9 +168,14 @@ function definitionOf(limit, replacing) {
     replaces.length > 0 && ["Replaces", replaces.map((/** @type {string} */ other) => h("div", limitLink(other)))],
     replacing.total > 0 && ["Replaced by", replacedBy(limit, replacing)],
     ["Allows", allowanceWithBurst(limit)],
+    limit.rate_by && ["Plans", plansOf(limit.rate_by, unit)],
     ["Counted by", countedBy(limit)],
     limit.scope === "region" && ["Regions", "Each region has the full limit"],
     ["Algorithm", algorithm(limit)],
+    limit.anchor && ["Month starts", `On the day in the label ${limit.anchor}`],
+    limit.lockout && ["Lockout", limit.lockout.join(", then ")],
+    limit.warn_at && ["Warns at", `${limit.warn_at.join("%, ")}%`],
+    limit.record && ["Usage", "Recorded for each key"],
     ["Without a quorum", FALLBACKS.find(([value]) => value === limit.on_unavailable)?.[1]],
     limit.algorithm === "concurrency" && ["Permit lifetime", limit.ttl],
     limit.consistency === "eventual" && ["Consistency", "Eventual"],

@@ -11,8 +11,8 @@ export const COMMON_LABELS = ["user", "tier", "team", "ip", "model"];
 /** @type {Record<string, string>} */
 const PERIODS = { ms: "millisecond", s: "second", m: "minute", h: "hour", d: "day", w: "week", mo: "month" };
 
-/** @param {any} limit */
-export const isBan = (limit) => (limit.rate ?? limit.requests_per_minute) === 0;
+/** With `rate_by`, a rate of 0 denies only the requests without a plan. @param {any} limit */
+export const isBan = (limit) => (limit.rate ?? limit.requests_per_minute) === 0 && !limit.rate_by;
 
 /** @param {number} value @param {string} [unit] */
 const figure = (value, unit) => (unit === "cost_micros" ? fmt.usd(Number(value) / 1e6) : fmt.number(value));
@@ -36,11 +36,14 @@ export function allowance(limit) {
 export const bursts = (limit) =>
   limit.algorithm === "token_bucket" && !isBan(limit) && `in bursts of up to ${figure(limit.burst_limit, limit.unit)}`;
 
+/** @param {any} limit */
+export const plans = ({ rate_by }) => rate_by && `unless ${rate_by.label} selects another rate`;
+
 /** @param {unknown[]} parts */
 const clauses = (...parts) => parts.filter(Boolean).join(", ");
 
 /** @param {any} limit */
-export const allowanceWithBurst = (limit) => clauses(allowance(limit), bursts(limit));
+export const allowanceWithBurst = (limit) => clauses(allowance(limit), bursts(limit), plans(limit));
 
 /** The API removes a token's own labels from the `by` and `match` of every limit that it reads. */
 const boundLabels = () => Object.keys(session.labels ?? {}).join(" or ");
@@ -59,7 +62,7 @@ export function countedBy({ by, scope }) {
 }
 
 /** Returns text such as "5 requests per second for each user, in bursts of up to 5". @param {any} limit */
-export const terms = (limit) => clauses(`${allowance(limit)} ${sharing(limit)}`, bursts(limit));
+export const terms = (limit) => clauses(`${allowance(limit)} ${sharing(limit)}`, bursts(limit), plans(limit));
 
 /** @param {any} limit */
 export const summary = (limit) => (isBan(limit) ? "Bans every matching request." : `${terms(limit)}.`);
@@ -126,10 +129,10 @@ export const inlineLink = ({ name, inline }) =>
 /** @param {{limit: number, remaining: number}} bucket */
 export const usedShare = ({ limit, remaining }) => (limit ? 1 - Number(remaining) / Number(limit) : 1);
 
-/** @param {{limit: number, remaining: number}} bucket @param {string} [unit] */
+/** @param {{limit: number, remaining: number, used?: number}} bucket @param {string} [unit] */
 export function usage(bucket, unit) {
   const { limit, remaining } = bucket;
-  const used = figure(Math.max(0, Number(limit) - Number(remaining)), unit);
+  const used = figure(bucket.used ?? Math.max(0, Number(limit) - Number(remaining)), unit);
   const text = [
     h("span", `${used} used`),
     " ",

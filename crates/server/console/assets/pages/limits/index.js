@@ -26,6 +26,7 @@ import {
   keyLink,
   limitLink,
   routeText,
+  plans,
   sharing,
   usedShare,
 } from "./describe.js";
@@ -55,7 +56,7 @@ const DEFINITION = [
     wrap: true,
     cell: (row) => [
       allowance(row),
-      !isBan(row) && h("div.sub", [sharing(row), bursts(row)].filter(Boolean).join(", ")),
+      !isBan(row) && h("div.sub", [sharing(row), bursts(row), plans(row)].filter(Boolean).join(", ")),
     ],
   },
   { id: "scope", title: "Applies to", width: "17%", optional: true, cell: briefScope },

@@ -1,5 +1,5 @@
 // Downloads the selected report as CSV.
-import { FieldError, actionDialog, api, checksField, command, download, fmt } from "../../kit.js";
+import { FieldError, actionDialog, api, checksField, command, downloadReport, fmt } from "../../kit.js";
 import { GROUPS, groupBy, selection } from "./selection.js";
 
 export function exportCsv() {
@@ -21,8 +21,7 @@ export function exportCsv() {
     async run({ by }) {
       if (!by.length) throw new FieldError("by", "Select at least one.");
       const text = await api.get("/v1/spend", { ...params, by: by.join(), format: "csv" }, { timeoutMs: 60_000 });
-      // Decoding removes the byte order mark that Excel needs for non-ASCII text.
-      download("spend.csv", /[^\0-\x7f]/.test(text) ? `\ufeff${text}` : text);
+      downloadReport("spend.csv", text);
     },
   });
 }
