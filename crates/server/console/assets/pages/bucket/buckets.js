@@ -25,6 +25,12 @@ export const waitOf = ({ bucket }) => Number(bucket.retry_after_ms ?? Infinity);
 /** @param {{by?: string[]}} limit */
 export const keyLabels = ({ by = [] }) => by.map((entry) => entry.split("/")[0]);
 
+/** Returns the label of `rate_by` if the bucket was read without it, and so has the default rate. @param {Row} row @returns {string} */
+export function omittedPlan({ definition, bucket }) {
+  const label = definition.rate_by?.label;
+  return label && !Object.hasOwn(bucket.labels, label) && !keyLabels(definition).includes(label) ? label : "";
+}
+
 /** @param {Key} key @param {string} [limit] A limit to include in any case. */
 export async function bucketsOf(key, limit) {
   /** @type {{buckets: Row[], total: number}} */
@@ -38,8 +44,8 @@ export async function bucketsOf(key, limit) {
 async function unlisted(key, limit) {
   const { status, data: definition } = await api.send("GET", route`/v1/limits/${limit}`, { allow: [404] });
   if (status === 404) return [];
-  const by = keyLabels(definition);
-  const labels = Object.fromEntries(Object.entries(key.labels).filter(([name]) => by.includes(name)));
+  const known = [...keyLabels(definition), definition.rate_by?.label, definition.anchor];
+  const labels = Object.fromEntries(Object.entries(key.labels).filter(([name]) => known.includes(name)));
   const bucket = await api.get(bucketPath({ ...key, labels }, limit));
   return [{ definition, bucket, conditions: Object.keys(definition.match ?? {}), isUnlisted: true }];
 }

@@ -1,10 +1,35 @@
-// The dialogs that change the usage of a bucket.
+// The dialogs that change the usage or the credits of a bucket.
 
-import { actionDialog, api, command, facts, h, labelPairs, numberField, option } from "../../kit.js";
+import { actionDialog, api, command, facts, h, labelPairs, numberField, option, textField, toast } from "../../kit.js";
 import { DEFAULT_PREFIX, amount, keyText } from "../limits/describe.js";
 import { bucketPath } from "./buckets.js";
 
 /** @typedef {import("../limits/describe.js").Key & {name: string, limit: number}} Bucket */
+/** @typedef {{algorithm: string, unit?: string, by?: string[], rate_by?: object}} Definition */
+
+/** @param {Bucket} bucket @param {Definition} definition */
+export function grant(bucket, { algorithm, unit }) {
+  const end = algorithm === "fixed_window" ? "until the current window ends" : "for at most one period";
+  actionDialog({
+    title: `Grant credits in ${bucket.name}`,
+    text: ["This raises the quota of ", ownerOf(bucket), ` ${end}.`],
+    fields: [
+      amountField({ name: "units", label: "Credits" }, Infinity, unit),
+      textField({
+        name: "id",
+        label: "ID",
+        required: true,
+        hint: "Such as an invoice number. Each ID counts only once.",
+      }),
+    ],
+    submit: "Grant credits",
+    command: ({ units, id }) => commandOf("grant", bucket, unitsOf(units, unit), option("--id", id)),
+    run: ({ units, id }) =>
+      api.post(bucketPath(bucket, bucket.name).replace("?", "/credits?"), { units: unitsOf(units, unit), id }),
+    after: ({ granted }) =>
+      granted ? toast("Credits granted") : toast("This ID has already granted its credits", "info"),
+  });
+}
 
 /** @param {Bucket} bucket */
 export function reset(bucket) {
@@ -19,12 +44,12 @@ export function reset(bucket) {
   });
 }
 
-/** @param {Bucket} bucket @param {string} [unit] */
-export function setUsage(bucket, unit) {
+/** @param {Bucket} bucket @param {Definition} definition */
+export function setUsage(bucket, { unit, rate_by }) {
   actionDialog({
     title: `Set the usage in ${bucket.name}`,
     text: ["This replaces the usage of ", ownerOf(bucket), ". Open reservations can then no longer be refunded."],
-    fields: [amountField({ name: "used", label: "New usage" }, bucket, unit)],
+    fields: [amountField({ name: "used", label: "New usage" }, rate_by ? Infinity : bucket.limit, unit)],
     submit: "Set usage",
     command: ({ used }) => commandOf("set", bucket, unitsOf(used, unit)),
     run: ({ used }) => api.patch(bucketPath(bucket, bucket.name), { used: unitsOf(used, unit) }),
@@ -32,12 +57,12 @@ export function setUsage(bucket, unit) {
   });
 }
 
-/** @param {Bucket} bucket @param {string} [unit] */
-export function adjust(bucket, unit) {
+/** @param {Bucket} bucket @param {Definition} definition */
+export function adjust(bucket, { unit, rate_by }) {
   actionDialog({
     title: `Adjust the usage in ${bucket.name}`,
     text: ["This adds to the usage of ", ownerOf(bucket), ". A negative amount frees units."],
-    fields: [amountField({ name: "adjust", label: "Amount" }, bucket, unit)],
+    fields: [amountField({ name: "adjust", label: "Amount" }, rate_by ? Infinity : bucket.limit, unit)],
     submit: "Adjust usage",
     command: (values) => commandOf("adjust", bucket, unitsOf(values.adjust, unit)),
     run: (values) => api.patch(bucketPath(bucket, bucket.name), { adjust: unitsOf(values.adjust, unit) }),
@@ -45,8 +70,8 @@ export function adjust(bucket, unit) {
   });
 }
 
-/** @param {Bucket} bucket @param {string} [unit] @param {string[]} [by] */
-export function reconcile(bucket, unit, by = []) {
+/** @param {Bucket} bucket @param {Definition} definition */
+export function reconcile(bucket, { unit, by = [] }) {
   // Every label is required, and an empty value selects the calls without it.
   const absent = Object.fromEntries(by.map((entry) => [entry.split("/")[0], ""]));
   const named = { ...bucket, labels: { ...absent, ...bucket.labels } };
@@ -70,11 +95,11 @@ export function reconcile(bucket, unit, by = []) {
 const ownerOf = (bucket) =>
   Object.keys(bucket.labels).length ? h("bdi", keyText(bucket)) : "all callers that share this bucket";
 
-/** Costs are entered in dollars. @param {{name: string, label: string}} names @param {Bucket} bucket @param {string} [unit] */
-function amountField(names, { limit }, unit = "requests") {
+/** Costs are entered in dollars. @param {{name: string, label: string}} names @param {number} limit @param {string} [unit] */
+function amountField(names, limit, unit = "requests") {
   const isCost = unit === "cost_micros";
   const max = isCost ? Number(limit) / 1e6 : limit;
-  const min = names.name === "used" ? 0 : -max;
+  const min = names.name === "adjust" ? -max : 0;
   return numberField({ ...names, required: true, min, max, integer: !isCost, suffix: isCost ? "USD" : unit });
 }
 
@@ -84,9 +109,13 @@ function unitsOf(value, unit) {
   return unit === "cost_micros" ? Math.round(Number(value) * 1e6) : value;
 }
 
-/** @param {string} verb @param {Bucket} bucket @param {number} [units] */
-function commandOf(verb, { name, prefix, labels }, units) {
-  const options = [prefix !== DEFAULT_PREFIX && option("--prefix", prefix), option("--label", labelPairs(labels))];
+/** @param {string} verb @param {Bucket} bucket @param {number} [units] @param {string[]} [more] */
+function commandOf(verb, { name, prefix, labels }, units, more) {
+  const options = [
+    prefix !== DEFAULT_PREFIX && option("--prefix", prefix),
+    option("--label", labelPairs(labels)),
+    more,
+  ];
   const operands = [name, units?.toString()];
   return command("buckets", verb, name.startsWith("-") ? [options, "--", operands] : [operands, options]);
 }

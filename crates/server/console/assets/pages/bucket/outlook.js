@@ -2,7 +2,7 @@
 
 import { api, badge, fmt, h, session } from "../../kit.js";
 import { amount, exceptionsOf, keyLink, limitLink } from "../limits/describe.js";
-import { keyLabels, waitOf } from "./buckets.js";
+import { keyLabels, omittedPlan, waitOf } from "./buckets.js";
 import { recentRequests } from "./requests.js";
 
 /** @typedef {import("../limits/describe.js").Key} Key */
@@ -113,16 +113,17 @@ function outcomeOf({ decision, rows, inCode, isComplete }, nowMs) {
 
 /** Describes an exhausted bucket. It has no `waitMs` if another region has capacity. @param {Row} row @param {Row[]} rows @returns {Outcome} */
 function denial(row, rows) {
-  const { name, algorithm } = row.definition;
+  const { name, algorithm, lockout } = row.definition;
   const waitMs = waitOf(row);
   const limit = ["The limit ", h("b", name)];
   if (waitMs === Infinity) return { title: "Banned", tone: "bad", text: [limit, " has a rate of 0. "], waitMs };
 
   const siblings = rows.filter(({ bucket }) => bucket.name === name);
   const regions = siblings.filter((other) => waitOf(other) && other.region).map(({ region }) => region);
+  const state = lockout ? " is exhausted or has locked this key out" : " is exhausted";
   const text = [
     limit,
-    regions.length ? ` is exhausted in ${regions.join(", ")}. ` : " is exhausted. ",
+    regions.length ? `${state} in ${regions.join(", ")}. ` : `${state}. `,
     algorithm === "concurrency" && "A permit may be released sooner. ",
   ];
   if (!siblings.every(waitOf)) return { title: "Depends on the region", tone: "warn", text };
@@ -142,8 +143,14 @@ function wouldList(limit, key) {
 /** The key's own labels are all that is known. @param {Key} key @param {Row[]} rows @param {number} omitted @returns {Promise<Outcome>} */
 async function withoutRequests(key, rows, omitted) {
   const basis = "No recent request of this key is recorded, so its other labels and limits in code are unknown.";
-  const exhausted = exhaustedOf(rows);
+  const exhausted = exhaustedOf(rows).filter((row) => !omittedPlan(row));
   if (!exhausted.length && omitted) return { title: "Unknown", tone: "warn", text: basis };
+  const plan = rows
+    .filter((row) => !row.definition.shadow && !row.isLifted)
+    .map(omittedPlan)
+    .find(Boolean);
+  if (!exhausted.length && plan)
+    return { title: DEPENDS, tone: "warn", text: `Add the label ${plan}, which selects the rate. ${basis}` };
   if (!exhausted.length) return { title: PASSES_STORED, tone: "good", text: basis };
 
   /** @type {Outcome | undefined} */

@@ -1,9 +1,20 @@
 // The live state of a key's buckets.
 
 import { badge, card, commandBlock, curl, fmt, h, labelChips, notice, table, update } from "../../kit.js";
-import { algorithm, badges, briefScope, isBan, limitLink, terms, usage, usedShare } from "../limits/describe.js";
+import {
+  algorithm,
+  amount,
+  badges,
+  briefScope,
+  isBan,
+  limitLink,
+  terms,
+  usage,
+  usedShare,
+} from "../limits/describe.js";
 import { regionText } from "../limits/regions.js";
-import { bucketPath, bucketsOf, waitOf } from "./buckets.js";
+import { bucketPath, bucketsOf, omittedPlan, waitOf } from "./buckets.js";
+import { usageHistory } from "./history.js";
 import { outlookOf } from "./outlook.js";
 
 /** @typedef {import("../limits/describe.js").Key} Key */
@@ -28,8 +39,9 @@ const COLUMNS = [
     id: "used",
     title: "Usage",
     width: "20%",
+    wrap: true,
     value: ({ bucket }) => usedShare(bucket),
-    cell: ({ bucket, definition }) => usage(bucket, definition.unit),
+    cell: usageCell,
   },
   { id: "wait", title: "Passes", width: "13%", value: waitOf, cell: passes },
   {
@@ -63,9 +75,11 @@ export function standing(page, key, limit) {
     summary,
     commandBlock(curl("GET", bucketPath(key))),
   );
+  const history = usageHistory(page);
   const details = h(
     "div.stack",
     card({ title: "Buckets", text: "Every limit that requests with these labels can match.", flush: true }, list),
+    history,
   );
 
   page.poll(
@@ -76,6 +90,7 @@ export function standing(page, key, limit) {
     ({ rows, omitted, verdict }) => {
       details.hidden = false;
       list.set(rows);
+      history.set(rows);
       update(
         summary,
         verdict,
@@ -98,17 +113,33 @@ export function standing(page, key, limit) {
 
 /** The dialogs load on demand, to keep the page light. @param {Row} row */
 function actionsOf({ bucket, definition }) {
-  const action = (/** @type {string} */ label, /** @type {"setUsage" | "adjust" | "reconcile" | "reset"} */ name) => ({
+  const action = (/** @type {string} */ label, /** @type {keyof typeof import("./corrections.js")} */ name) => ({
     label,
     scope: "admin",
     danger: name === "reset",
-    run: async () => (await import("./corrections.js"))[name](bucket, definition.unit, definition.by),
+    run: async () => (await import("./corrections.js"))[name](bucket, definition),
   });
   const hasUsage = !isBan(definition) && definition.algorithm !== "concurrency";
+  const takesCredits = hasUsage && definition.algorithm.endsWith("window") && !definition.shared_strict;
+  const isReconcilable = hasUsage && definition.unit === "cost_micros" && !definition.rate_by && !definition.anchor;
   return [
+    ...(takesCredits ? [action("Grant credits", "grant")] : []),
     ...(hasUsage ? [action("Set usage", "setUsage"), action("Adjust usage", "adjust")] : []),
-    ...(hasUsage && definition.unit === "cost_micros" ? [action("Reconcile with spend", "reconcile")] : []),
+    ...(isReconcilable ? [action("Reconcile with spend", "reconcile")] : []),
     action("Reset", "reset"),
+  ];
+}
+
+/** @param {Row} row */
+function usageCell(row) {
+  const [{ bucket, definition }, plan] = [row, omittedPlan(row)];
+  const credits = amount(bucket.credits, definition.unit);
+  if (!plan)
+    return [usage(bucket, definition.unit), bucket.credits > 0 && h("div.sub", `Includes credits for ${credits}`)];
+  return [
+    h("div", `${amount(bucket.used, definition.unit)} used`),
+    bucket.credits > 0 && h("div.sub", `Has credits for ${credits}`),
+    h("div.sub", `Add the label ${plan} to see the quota`),
   ];
 }
 
@@ -116,6 +147,7 @@ function actionsOf({ bucket, definition }) {
 function passes(row) {
   const wait = waitOf(row);
   if (row.isLifted) return badge("Does not apply");
+  if (omittedPlan(row)) return badge("Depends on plan");
   if (!wait) return badge("Now", "good");
   if (row.definition.shadow) return badge("Would deny", "warn");
   return badge(wait === Infinity ? "Never" : `In ${fmt.duration(wait)}`, "bad");
