@@ -106,3 +106,11 @@ test("routes are explained, and a receiver is tested", async ({ page, servers })
   await screenshots(page, "alerts-routing");
   await expectAccessible(page);
 });
+
+test("a pending quota warning is listed by its kind", async ({ page, servers }) => {
+  status = 500;
+  const node = await servers.node({ ...config(), limits: [{ name: "search", rate: "1/day", warn_at: 100 }] });
+  await node.call("POST", "/v1/acquire", { endpoint: "search" });
+  await page.goto(`${node.url}/console/alerts?tab=routing`);
+  await expect(rows(page, "Undelivered notifications", "Quota warning")).toContainText("Pending");
+});

@@ -98,7 +98,7 @@ async function withNewer(known, wanted) {
 /** @param {any} entry */
 function subjectCell(entry) {
   const subject = userText(subjectOf(entry));
-  const isLimit = /^(limit_created$|limit_changed$|bucket_)/.test(entry.action);
+  const isLimit = /^(limit_created$|limit_changed$|credits_granted$|bucket_)/.test(entry.action);
   const edits = entry.before && entry.after ? changesOf(entry) : [];
   const summary =
     bucketOf(entry) || edits.map(({ field, before, after }) => `${field} ${before} → ${after}`).join(", ");

@@ -19,9 +19,9 @@ export const actionOf = ({ action }) => TITLES.get(action) ?? fmt.words(action);
 export const subjectOf = ({ action, subject, before, after }) =>
   (action.startsWith("token_") && (after ?? before)?.name) || subject || "–";
 
-/** Names the bucket that an entry reset or corrected. @param {any} entry */
+/** Names the bucket that an entry reset, corrected or granted credits to. @param {any} entry */
 export function bucketOf({ action, after }) {
-  if (!action.startsWith("bucket_")) return "";
+  if (!/^(bucket_|credits_granted$)/.test(action)) return "";
   const key = labelPairs(after.labels).join(", ") || "Shared bucket";
   return after.prefix === "app" ? key : `${after.prefix}: ${key}`;
 }

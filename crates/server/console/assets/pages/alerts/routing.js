@@ -86,7 +86,7 @@ export const outboxTable = () =>
       {
         id: "rule",
         title: "Notification",
-        value: (row) => (row.rule ? `${row.rule} (${row.says})` : fmt.words(row.says)),
+        value: (row) => (row.rule && row.rule !== row.says ? `${row.rule} (${row.says})` : fmt.words(row.says)),
       },
       { id: "receiver", title: "Receiver", value: (row) => row.receiver },
       { id: "created", title: "Created", value: (row) => row.written_ms, cell: (row) => timeAgo(row.written_ms) },
