@@ -69,7 +69,7 @@ export const limitFields = (isNew, limit = {}) => [
     name: "algorithm",
     label: "Algorithm",
     options: ALGORITHMS,
-    hint: "Automatic is a sliding window for plans or a period of a minute or more without a burst, and otherwise a token bucket.",
+    hint: "Automatic is a sliding window for a period of a minute or more without a burst, or for plans, and otherwise a token bucket.",
   }),
   rateField(),
   textField({
