@@ -9,12 +9,13 @@ use anyhow::{Context, Result, bail};
 use crate::command::{cargo, run};
 
 /// System packages for the tests, each with the program or name that detects it.
-const PACKAGES: [(&str, &str); 15] = [
+const PACKAGES: [(&str, &str); 16] = [
     ("curl", "curl"),
     ("g++", "g++"),
     ("iproute2", "ip"),
     ("jq", "jq"),
     ("libfaketime", "libfaketime"),
+    ("nginx", "nginx"),
     ("openssl", "openssl"),
     ("procps", "pgrep"),
     ("prometheus", "promtool"),
@@ -28,7 +29,7 @@ const PACKAGES: [(&str, &str); 15] = [
 ];
 
 /// Optional packages. Tests that need a missing one are reported as skipped.
-const SPARED: [&str; 5] = ["iproute2", "jq", "libfaketime", "prometheus", "prometheus-alertmanager"];
+const SPARED: [&str; 6] = ["iproute2", "jq", "libfaketime", "nginx", "prometheus", "prometheus-alertmanager"];
 
 /// Servers that the tests start themselves. Their system services are disabled.
 const SERVICES: [&str; 5] = ["haproxy", "nginx", "prometheus", "prometheus-alertmanager", "redis-server"];
