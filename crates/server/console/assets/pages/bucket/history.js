@@ -1,6 +1,6 @@
 // Plots the recorded usage of a key, for each of its limits with `record`.
 
-import { ApiError, api, card, fmt, h, plot, route, segmented, update } from "../../kit.js";
+import { api, card, fmt, h, plot, route, segmented, update } from "../../kit.js";
 import { amount } from "../limits/describe.js";
 import { recordedMonths } from "../limits/months.js";
 import { keyLabels } from "./buckets.js";
@@ -19,9 +19,6 @@ const RANGES = [
   ["3d", "3 days"],
   ["14d", "14 days"],
 ];
-
-/** The report would not read labels with these names as labels. */
-const PARAMETERS = ["after", "by", "format", "prefix", "since", "until"];
 
 /** @param {Page} page */
 export function usageHistory(page) {
@@ -117,16 +114,9 @@ function usageCard(page, row) {
 
 /** @param {Row} row @param {string} range @returns {Promise<Report>} */
 async function load({ definition, bucket }, range) {
-  const names = keyLabels(definition);
-  const reserved = names.find((name) => PARAMETERS.includes(name));
-  if (reserved)
-    throw new ApiError(400, {
-      detail: `A report cannot select by the label \`${reserved}\`. Export all keys instead.`,
-    });
-
   // An empty value selects the requests without that label, whereas an omitted label would select every key.
   const labels = new Map(Object.entries(bucket.labels));
-  const key = new URLSearchParams(names.map((name) => [name, labels.get(name) ?? ""]));
+  const key = new URLSearchParams(keyLabels(definition).map((name) => [`label.${name}`, labels.get(name) ?? ""]));
   const isDaily = !range.endsWith("d");
   const params = isDaily
     ? { by: "day", until: range === "previous" ? recordedMonths(definition)[1] : null }
