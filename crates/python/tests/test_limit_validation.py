@@ -78,6 +78,11 @@ VALUES: dict[str, list[Any]] = {
     "shadow": [True, 1],
     "adaptive": [True],
     "shared_strict": [True],
+    "lockout": [[], "15m", 60, [60], ["1s", "30d"], "999ms", "31d", "1mo", "hour", ["1m"] * 8, ["1m"] * 9, [None]],
+    "rate_by": [{"label": "plan"}],
+    "anchor": ["day"],
+    "record": [True, False, 0],
+    "warn_at": [[], [80], 80, 0],
 }
 CHANGES = [{field: value} for field, values in VALUES.items() for value in values]
 
@@ -112,6 +117,7 @@ def test_a_node_accepts_the_same_configured_limits(tmp_path: Path) -> None:
     changes = [
         change for change in CHANGES if change.keys() & {"match", "prefix", "max_loss", "shared_strict", "except_"}
     ]
+    changes += [{"lockout": "1m"}, {"lockout": "1m", "slices": {}}, {"lockout": "1m", "on_unavailable": "local"}]
     changes += [{**change, "match": {"a": "b"}} for change in CHANGES if "replaces" in change]
     changes += [
         {"scope": "region", **more}

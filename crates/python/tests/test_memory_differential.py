@@ -202,6 +202,34 @@ def test_the_same_spellings_share_a_bucket(pair: Pair, endpoint: str) -> None:
             pair.send(calls.acquire(endpoint, labels=labels, limit=limit))
 
 
+@pytest.mark.parametrize("shadow", [False, True])
+@pytest.mark.parametrize(
+    "shape", [{"per": "1d"}, {"per": "1d", "algorithm": "token_bucket"}, {"ttl": "1d", "algorithm": "concurrency"}]
+)
+def test_a_lockout_gives_the_same_denials(pair: Pair, endpoint: str, shape: dict[str, Any], shadow: bool) -> None:
+    fields: dict[str, Any] = {"rate": 3, "lockout": ["720h", "1h"], "shadow": shadow, **shape}
+    pair.send(calls.put_limit(endpoint, match={"endpoint": endpoint}, **fields))
+    for cost in (2, 9, 0, 2, 1, 0):
+        pair.send(calls.acquire(endpoint, cost=cost))
+        pair.send(calls.bucket(endpoint))
+    edits: list[dict[str, Any]] = [{}, {"lockout": []}, {"lockout": "1h"}]
+    for edit in edits:
+        pair.send(calls.put_limit(endpoint, rate=9, **shape, **edit))
+        pair.send(calls.acquire(endpoint))
+    pair.send(calls.reset_bucket(endpoint))
+    pair.send(calls.acquire(endpoint))
+
+    inline, other = LimitDocument(**fields), f"{endpoint}-inline"
+    for change in ({}, {}, {"rate": 9}, {"lockout": None}, {"lockout": ["1h"]}):
+        pair.send(calls.acquire(other, cost=2, wait_ms=10, limit=dataclasses.replace(inline, **change)))
+    pair.send(calls.reset(other, limit=inline))
+    pair.send(calls.acquire_batch(other, count=5, limit=inline))
+    pair.send(calls.acquire(other, cost=0, limit=inline))
+    assert (
+        pair.send(calls.acquire(other, limits=[inline, dataclasses.replace(inline, lockout=None)]))[0]["status"] == 400
+    )
+
+
 def test_modes_scale_adaptive_limits_and_shed_priorities(pair: Pair, endpoint: str) -> None:
     pair.send(calls.put_limit(endpoint, match={"endpoint": endpoint}, rate=40, per="100d", adaptive=True))
     inline = LimitDocument(rate=50, per="100d", algorithm="sliding_window", adaptive=True)

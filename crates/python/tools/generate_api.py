@@ -216,7 +216,7 @@ ELSEWHERE = {
 DECISIONS = {"AcquireAnswer"}
 
 #: Fields of a limit that also accept a text as a shorthand. A response has none, so only parameters have that type.
-SHORTHANDS = {"by", "rate", "replaces"}
+SHORTHANDS = {"by", "lockout", "rate", "replaces"}
 
 #: Type of a `labels` argument. `Call` converts the values to text.
 LABELS = "Mapping[str, Union[str, int, bool]]"

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Mapping
 from functools import cache
 from typing import Optional, get_args
 
-from tollgate._matching import Conditions, algorithm_of, exception_fields, patterns_of
+from tollgate._matching import MAX_UNITS, Conditions, algorithm_of, exception_fields, patterns_of
 from tollgate._patterns import Selector, address_of, endpoint_of_route, flatten_parameters, network_of
 from tollgate._shorthands import PERIOD, expanded
 from tollgate.models import Algorithm, Consistency, LimitDocument, LimitSource, OnUnavailable, SlicesDocument
@@ -21,13 +21,13 @@ from tollgate.models import Algorithm, Consistency, LimitDocument, LimitSource, 
 UNIT_MS = {"w": 604_800_000, "d": 86_400_000, "h": 3_600_000, "m": 60_000, "s": 1000, "ms": 1}
 #: Maximum period and maximum refill time: 100 years.
 MAX_SPAN_MS = 100 * 366 * UNIT_MS["d"]
-#: Maximum quota of a window, and maximum number of permits.
-MAX_UNITS = 2**53
 #: Maximum number of labels in `match` or `by`.
 MAX_LABELS = 17
 MAX_WILDCARDS = 256
 #: Maximum number of exceptions, and of names in `replaces`.
 MAX_LISTED = 16
+#: Maximum number of durations in `lockout`.
+MAX_LOCKOUTS = 8
 
 #: For each kind of text: its pattern, and the rule as an error states it.
 _TEXTS = {
@@ -90,6 +90,7 @@ def validate_limit(document: LimitDocument, *, is_inline: bool) -> LimitDocument
         _require(is_in_range, "ttl", "must be from 1s to 7d (the reservation lifetime)")
     _check_max_loss(document, capacity)
     _check_slices(document)
+    _check_lockout(document)
     if not is_inline:
         _check_effect(document)
     return document
@@ -98,6 +99,12 @@ def validate_limit(document: LimitDocument, *, is_inline: bool) -> LimitDocument
 def validate_prefix(prefix: object) -> None:
     """Raises `InvalidLimit` unless a node accepts `prefix` as a namespace."""
     _check_text("prefix", prefix, "prefix")
+
+
+def check_without_plans(fields: Mapping[str, object], problem: str) -> None:
+    """Raises `InvalidLimit` if a limit has a field that only a cluster's limit can have, and only a node validates."""
+    for field, unset in (("rate_by", ()), ("anchor", ()), ("record", (False,)), ("warn_at", ([], ()))):
+        _require(fields.get(field) in (None, *unset), field, problem)
 
 
 def length_ms(field: str, period: object) -> int:
@@ -147,7 +154,7 @@ def _check_types(document: LimitDocument) -> None:
             raise InvalidLimit(field, problem)
         if field in ("requests_per_minute", "rate", "burst_limit", "max_debt", "max_loss"):
             _require(_whole(value) is not None, field, f"must be a whole number from 0 to 2^64 - 1, not {value!r}")
-        elif field in ("adaptive", "shadow", "shared_strict"):
+        elif field in ("adaptive", "record", "shadow", "shared_strict"):
             _require(isinstance(value, bool), field, f"must be True or False, not {value!r}")
         elif field in ("per", "ttl"):
             _period(field, value)
@@ -162,6 +169,7 @@ def _check_inline(document: LimitDocument) -> None:
     _require(is_supported, "match", f'{unsupported}, except for {{"endpoint": "*"}}')
     _require(document.except_ in (None, {}, [], ()), "except", unsupported)
     _require(document.replaces in (None, [], ()), "replaces", unsupported)
+    check_without_plans(vars(document), unsupported)
     _require(not document.shared_strict, "shared_strict", unsupported)
     _require(document.scope != "region", "scope", unsupported)
 
@@ -402,6 +410,23 @@ def _check_max_loss(document: LimitDocument, capacity: int) -> None:
     _require(document.algorithm not in _COMMITTING, "max_loss", "must be 0: this algorithm commits every unit first")
     is_ban, most = 0 in (document.rate, document.requests_per_minute), capacity // 10
     _require(is_ban or document.max_loss <= most, "max_loss", f"must be at most {most}: a tenth of the burst or rate")
+
+
+def _check_lockout(document: LimitDocument) -> None:
+    durations = [] if document.lockout is None else document.lockout
+    is_list = isinstance(durations, (list, tuple)) and len(durations) <= MAX_LOCKOUTS
+    _require(is_list, "lockout", f"must be a duration such as `15m`, or a list of at most {MAX_LOCKOUTS}")
+    for duration in durations:
+        is_in_range = 1000 <= length_ms("lockout", duration) <= 30 * UNIT_MS["d"]
+        _require(is_in_range, "lockout", f"must have durations from 1s to 30d, not {duration!r}")
+
+    for conflict, is_set in (
+        ("slices", document.slices is not None),
+        ("shared_strict", document.shared_strict),
+        ("on_unavailable: local", document.on_unavailable == "local"),
+    ):
+        problem = f"cannot be combined with `{conflict}`, which decides without the bucket's leader"
+        _require(not (durations and is_set), "lockout", problem)
 
 
 def _check_slices(document: LimitDocument) -> None:

@@ -12,7 +12,7 @@ from tollgate._acquire import acquire_call
 from tollgate._call import Call
 from tollgate._json import dumps
 from tollgate._limit_validation import InvalidLimit, length_ms, validate_prefix
-from tollgate._rates import Figures, parse_limits
+from tollgate._rates import Figures, Lockout, parse_limits
 from tollgate.errors import RateLimitExceeded
 from tollgate.models import AcquireAnswer, LimitDocument, ResetAnswer
 
@@ -40,12 +40,12 @@ def key_labels(key: object) -> dict[str, str]:
 class LimiterRequest:
     """The endpoint and inline limits of a limiter."""
 
-    def __init__(self, figures: Figures, name: Optional[str], prefix: str) -> None:
+    def __init__(self, figures: Figures, name: Optional[str], prefix: str, lockout: Optional[Lockout] = None) -> None:
         validate_prefix(prefix)
         if name is not None and not re.fullmatch(r"[A-Za-z0-9._/-]{1,128}", name):
             raise ValueError(f"name: must be 1 to 128 characters of A-Z a-z 0-9 . _ / -, not {name!r}")
         self._prefix = prefix
-        self._limits = _named(parse_limits(figures))
+        self._limits = _named(parse_limits(figures, lockout))
         self.endpoint = name or f"limiter/{hashlib.sha256(dumps(self._limits)).hexdigest()[:12]}"
         #: Names of the concurrency limits, as responses report them.
         self.permits = {f"request/{limit.name}" for limit in self._limits if limit.algorithm == "concurrency"}

@@ -14,18 +14,24 @@ from tollgate._ledger import Ledger, local_id
 from tollgate._limit_index import LimitIndex
 from tollgate._local_bucket import Bucket, Refill
 from tollgate._local_response import UNAVAILABLE_RETRY, Ruling, response
+from tollgate._lockout import REPEAT, Block
 from tollgate._matching import (
     GUARD,
     INLINE,
     MAX_DEBT_BURSTS,
+    MAX_UNITS,
     Request,
+    algorithm_of,
     bucket_key,
     cost_in,
     inline_key,
     inline_limits,
     is_peek,
+    period,
     prefix_of,
     request_key,
+    seconds,
+    selected_quota,
 )
 from tollgate._permits import Permit
 from tollgate._shares import Shares
@@ -94,6 +100,9 @@ class LocalLimits:
         self._guards: OrderedDict[int, float] = OrderedDict()
         #: Each bucket, with the schedule that it was last used under.
         self._buckets: OrderedDict[int, tuple[Bucket, Refill]] = OrderedDict()
+        self._blocks: OrderedDict[int, Block] = OrderedDict()
+        #: Reported quotas that are below what the request's label selects, because its token binds that label.
+        self._lower_quotas: OrderedDict[int, int] = OrderedDict()
         self._unlisted: OrderedDict[int, Observation] = OrderedDict()
 
     def learn(self, limits: Sequence[LimitDocument], now: float = 0.0) -> None:
@@ -163,6 +172,7 @@ class LocalLimits:
         for limit in inline_limits(request):
             key = inline_key(limit, request)
             self._buckets.pop(key, None)
+            self._blocks.pop(key, None)
             self.ledger.reset(key)
         self.arrears.forgive(request, inline_limits(request))
 
@@ -173,6 +183,7 @@ class LocalLimits:
             # A node orders inline limits with the same name by refill time.
             inline.sort(key=lambda match: match.refill.delay(match.refill.capacity) + match.refill.interval)
         for state in [state for state in seen.states if not state.shadow]:
+            self._observe_quota(state, request)
             match = (
                 _pop_described(inline, state) if state.name.startswith(INLINE) else self._listed(state.name, request)
             )
@@ -188,9 +199,34 @@ class LocalLimits:
         elif self._unlisted:
             self._unlisted.pop(request_key(request), None)
 
+    def _observe_quota(self, state: LimitAnswer, request: Request) -> None:
+        limit = self._limits.get(state.name)
+        if limit is None or limit.rate_by is None:
+            return
+        if state.limit < selected_quota(limit, limit.rate_by, request):
+            _store(self._lower_quotas, bucket_key(limit, request), state.limit, MAX_BUCKETS)
+        else:
+            self._lower_quotas.pop(bucket_key(limit, request), None)
+
+    def _observe_block(self, match: _Match, state: LimitAnswer, cost: int, now: float) -> None:
+        """Counts the cluster's blocks, so that a repeat during an outage takes the next duration."""
+        if cost and state.retry_after_ms:
+            self._block(match, now)
+        if block := self._blocks.get(match.key):
+            # The cluster's block may have started earlier, or may have been lifted.
+            self._blocks[match.key] = block._replace(until=min(block.until, now + (state.retry_after_ms or 0) / 1000))
+
+    def _block(self, match: _Match, now: float) -> None:
+        """Records a denial by a limit that may have a lockout."""
+        if durations := [seconds(duration) for duration in match.limit.lockout or ()]:
+            block = self._blocks.get(match.key, Block()).after_denial(durations, REPEAT, now)
+            _store(self._blocks, match.key, block, MAX_BUCKETS)
+
     def _resume(self, match: _Match, state: LimitAnswer, seen: Observation) -> None:
         """Updates a bucket and this process's share of it from a reported state."""
         cost = cost_in(seen.request, state.unit) or 0
+        if match.limit.lockout:
+            self._observe_block(match, state, cost, seen.received)
         bucket = total = Bucket.reported(state, match.refill, cost, seen.received)
         if match.limit.algorithm == "concurrency":
             own = self._own_permits(match, seen)
@@ -201,7 +237,9 @@ class LocalLimits:
 
         # Responses to concurrent requests arrive in any order, so the highest usage wins.
         known, current = self._buckets.get(match.key), self._bucket(match, seen.received)
-        if known is None or seen.sent >= known[0].observed_at or bucket.used >= current.used:
+        # A smaller plan hides the usage beyond its quota, which counts again under a larger one.
+        is_capped = match.limit.rate_by is not None and not state.remaining
+        if known is None or (seen.sent >= known[0].observed_at and not is_capped) or bucket.used >= current.used:
             self._save(match, bucket)
         elif match.limit.algorithm != "concurrency":
             total = current
@@ -280,7 +318,7 @@ class LocalLimits:
         matching = list(self._matching(request))
         rulings = self._guarded(request, now) or [self._rule(match, cost, now) for match, cost in matching]
         if not rulings or any(ruling.wait for ruling in rulings):
-            return response(rulings, now)
+            return response(rulings, now, is_peek=is_peek(request))
 
         if reservation is None and any(cost and match.limit.algorithm == "concurrency" for match, cost in matching):
             reservation = local_id()
@@ -298,7 +336,7 @@ class LocalLimits:
             elif reservation is not None:
                 self._hold(reservation, match, math.inf)
         self._owe(request, matching, now)
-        answer = response(rulings, now)
+        answer = response(rulings, now, is_peek=is_peek(request))
         return answer if reservation is None else replace(answer, reservation=reservation)
 
     def correct_arrears(self, request: Request, differences: Mapping[str, int], now: float) -> None:
@@ -340,7 +378,14 @@ class LocalLimits:
         if limit.algorithm != "concurrency":
             # A full bucket admits one request however small the share is, and then owes the rest of its weight.
             units = max(units, min(self._shares.weight(match.key, units), refill.capacity))
-        return Ruling(name, refill, bucket, bucket.wait(refill, units, now))
+        ruling = Ruling(name, refill, bucket, bucket.wait(refill, units, now))
+        return self._with_lockout(match, ruling, cost, now) if limit.lockout else ruling
+
+    def _with_lockout(self, match: _Match, ruling: Ruling, cost: int, now: float) -> Ruling:
+        if cost and 0 < ruling.wait < math.inf:
+            self._block(match, now)
+        blocked = max(self._blocks.get(match.key, Block()).until - now, 0)
+        return ruling._replace(wait=max(ruling.wait, blocked), blocked=blocked)
 
     def _bucket(self, match: _Match, now: float) -> Bucket:
         if match.key not in self._buckets:
@@ -371,7 +416,14 @@ class LocalLimits:
 
     def _listed(self, name: str, request: Request) -> Optional[_Match]:
         limit = self._limits.get(name)
-        return None if limit is None else _Match(name, limit, bucket_key(limit, request), self._refills[name])
+        if limit is None:
+            return None
+        key = bucket_key(limit, request)
+        if limit.rate_by is None:
+            return _Match(name, limit, key, self._refills[name])
+        quota = min(selected_quota(limit, limit.rate_by, request), self._lower_quotas.get(key, MAX_UNITS))
+        is_sliding = algorithm_of(limit) == "sliding_window"
+        return _Match(name, limit, key, Refill(quota, max(quota, 1), period(limit), is_sliding))
 
     @staticmethod
     def _inline(request: Request) -> Iterator[_Match]:
@@ -382,9 +434,14 @@ class LocalLimits:
 
 
 def _terms(unit: str, matches: Sequence[_Match]) -> Terms:
-    inline = [match.limit for match in matches if match.name.startswith(INLINE)]
+    # A charge that has to wait for capacity must not start a block.
+    inline = [_without_lockout(match.limit) for match in matches if match.name.startswith(INLINE)]
     lifetime = max(match.refill.delay(match.refill.capacity) + match.refill.interval for match in matches)
     return Terms(unit, inline, lifetime, min(match.max_debt for match in matches))
+
+
+def _without_lockout(limit: LimitDocument) -> LimitDocument:
+    return replace(limit, lockout=None) if limit.lockout else limit
 
 
 def _known_refill(limit: LimitDocument) -> Optional[Refill]:

@@ -22,6 +22,8 @@ class Ruling(NamedTuple):
     bucket: Bucket
     #: Seconds until the limit allows the request; 0 if it does, infinite if it never will.
     wait: float
+    #: Seconds until the block of a lockout ends.
+    blocked: float = 0.0
 
 
 def undecided(*, is_allowed: bool) -> AcquireAnswer:
@@ -32,15 +34,15 @@ def undecided(*, is_allowed: bool) -> AcquireAnswer:
     )
 
 
-def response(rulings: Sequence[Ruling], now: float) -> AcquireAnswer:
+def response(rulings: Sequence[Ruling], now: float, *, is_peek: bool) -> AcquireAnswer:
     """Builds a response from the strictest limit: the longest wait, then the fewest remaining units."""
     if not rulings:
         return undecided(is_allowed=True)
-    states = [_state(ruling, now) for ruling in rulings]
+    states = [_state(ruling, now, is_peek=is_peek) for ruling in rulings]
     longest, strictest = max(zip(rulings, states), key=lambda pair: (pair[0].wait, -pair[1].remaining))
 
     policies, quotas = [], []
-    for (name, refill, bucket, wait), state in zip(rulings, states):
+    for (name, refill, bucket, wait, _), state in zip(rulings, states):
         next_unit = bucket.refills_at - now if bucket.used else 0.0
         # No `t` may be later than `Retry-After`, which is the longest wait.
         more_ms = _millis(wait or min(next_unit, longest.wait or math.inf))
@@ -59,14 +61,16 @@ def response(rulings: Sequence[Ruling], now: float) -> AcquireAnswer:
     )
 
 
-def _state(ruling: Ruling, now: float) -> LimitAnswer:
-    name, refill, bucket, wait = ruling
+def _state(ruling: Ruling, now: float, *, is_peek: bool) -> LimitAnswer:
+    name, refill, bucket, wait, blocked = ruling
+    remaining = 0 if blocked else max(refill.capacity - bucket.used, 0)
     return LimitAnswer(
         name=name,
         allowed=not wait,
         limit=refill.capacity,
-        remaining=max(refill.capacity - bucket.used, 0),
-        reset_after_ms=_millis(bucket.wait(refill, refill.capacity, now)) or 0,
+        remaining=remaining,
+        used=refill.capacity - remaining if is_peek else None,
+        reset_after_ms=_millis(max(bucket.wait(refill, refill.capacity, now), blocked)) or 0,
         retry_after_ms=_millis(wait),
         shard=0,
     )

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
 from typing import Any, Optional, Union
 
 from tollgate._json import dumps, with_attribute_names
 from tollgate._patterns import lowercase, normalised
 from tollgate._shorthands import expanded
-from tollgate.models import Algorithm, LimitDocument
+from tollgate.models import Algorithm, LimitDocument, RateBy
 
 #: The fields of a request for a decision.
 Request = Mapping[str, Any]
@@ -25,6 +26,8 @@ GUARD = "guard/"
 LAYER = "layer."
 #: Shortest period in seconds whose default algorithm is a sliding window.
 SHORTEST_DEFAULT_WINDOW = 60
+#: Maximum quota of a window, and maximum number of permits.
+MAX_UNITS = 2**53
 #: Default of `max_debt`, as a multiple of the capacity.
 MAX_DEBT_BURSTS = 10
 #: Default lifetime of a reservation in seconds.
@@ -74,7 +77,7 @@ def inline_key(limit: LimitDocument, request: Request) -> int:
 
 
 def identity(limit: LimitDocument) -> bytes:
-    """The fields of an inline limit that select its buckets, in a canonical form: not rate, burst or `max_loss`."""
+    """The canonical fields of an inline limit that select its buckets: not rate, burst, `max_loss` or `lockout`."""
     by = sorted(limit.by or ())
     known = _identities.get(id(limit))
     # The limit is frozen, but its list is not.
@@ -85,11 +88,11 @@ def identity(limit: LimitDocument) -> bytes:
     canonical = {
         **vars(limit),
         **dict.fromkeys(("rate", "requests_per_minute", "burst_limit", "adaptive", "source", "except_", "replaces")),
+        **dict.fromkeys(("lockout", "max_loss", "warn_at")),
         "algorithm": key_kind(limit),
         "by": by,
         "consistency": limit.consistency or "exact",
         "match": bool(limit.match),
-        "max_loss": None,
         "name": limit.name or "limit",
         # As on a node, `error` and `local` select the same bucket.
         "on_unavailable": limit.on_unavailable if limit.on_unavailable in ("deny", "allow") else None,
@@ -113,8 +116,16 @@ def algorithm_of(limit: LimitDocument) -> Algorithm:
     """The algorithm of a limit, or the one that a node gives a limit without any."""
     if limit.algorithm is not None:
         return limit.algorithm
-    is_quota = limit.burst_limit is None and period(limit) >= SHORTEST_DEFAULT_WINDOW
+    is_quota = limit.burst_limit is None and (limit.rate_by is not None or period(limit) >= SHORTEST_DEFAULT_WINDOW)
     return "sliding_window" if is_quota else "token_bucket"
+
+
+def selected_quota(limit: LimitDocument, rate_by: RateBy, request: Request) -> int:
+    """The quota that a request's label selects. A missing or unlisted value gets the limit's rate."""
+    value, rate = sent_value(request, rate_by.label) or "", limit.rate or limit.requests_per_minute or 0
+    if rate_by.values is not None:
+        return rate_by.values.get(value, rate)
+    return int(value) if re.fullmatch(r"\+?[0-9]{1,256}", value) and int(value) <= MAX_UNITS else rate
 
 
 def key_kind(limit: LimitDocument) -> Algorithm:

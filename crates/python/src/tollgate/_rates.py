@@ -8,7 +8,7 @@ import math
 import re
 from collections.abc import Mapping, Sequence
 from datetime import timedelta
-from typing import Any, Union
+from typing import Any, Optional, Union
 
 from tollgate._json import with_attribute_names
 from tollgate._limit_validation import UNIT_MS, InvalidLimit, validate_limit
@@ -18,6 +18,9 @@ from tollgate.models import LimitDocument, SlicesDocument
 _Single = Union[int, str, Mapping[str, Any], LimitDocument]
 #: Requests per minute, a string such as `"5/minute; 100/day"`, the fields of a limit, or a list of these.
 Figures = Union[_Single, Sequence[_Single]]
+_Duration = Union[str, float, timedelta]
+#: The duration of a block, such as `"15m"`, or those of the first block and its repeats. A number counts seconds.
+Lockout = Union[_Duration, Sequence[_Duration]]
 
 #: The `limits` package also accepts a colon before a separator.
 _SEPARATOR = re.compile(r":?[,;|]")
@@ -25,15 +28,22 @@ _RATE = re.compile(r"([0-9]+)\s*(?:/|per)(.*)", re.DOTALL)
 _FIELDS = [field.name for field in dataclasses.fields(LimitDocument)]
 
 
-def parse_limits(figures: Figures) -> list[LimitDocument]:
+def parse_limits(figures: Figures, lockout: Optional[Lockout] = None) -> list[LimitDocument]:
     """Returns one or more valid inline limits, in the order and with the names given.
 
-    A number of requests per minute is a sliding window, and so is each rate in a string.
+    A number of requests per minute is a sliding window, and so is each rate in a string. `lockout` applies to each
+    limit that has none of its own.
 
     Raises:
         InvalidLimit: A limit is invalid, or there is none.
     """
-    return [validate_limit(document, is_inline=True) for document in _documents(figures)]
+    documents = _documents(figures)
+    if lockout is not None:
+        durations = _durations(lockout)
+        documents = [
+            dataclasses.replace(each, lockout=durations) if each.lockout is None else each for each in documents
+        ]
+    return [validate_limit(document, is_inline=True) for document in documents]
 
 
 def _documents(figures: object) -> list[LimitDocument]:
@@ -76,6 +86,8 @@ def _field(name: str, value: Any, *, has_calendar: bool) -> Any:
     """Returns the API's spelling of a value. An unknown spelling is left for the validation to report."""
     if name in ("per", "ttl"):
         return _period(value, has_calendar=has_calendar)
+    if name == "lockout" and value is not None:
+        return _durations(value)
     if name == "algorithm" and isinstance(value, str):
         return re.sub(r"[- ]", "_", value.lower()).replace("moving_window", "sliding_window")
     if name == "by" and isinstance(value, (list, tuple)):
@@ -83,6 +95,11 @@ def _field(name: str, value: Any, *, has_calendar: bool) -> Any:
     if name == "slices" and isinstance(value, Mapping) and set(value) <= {"max_share", "ttl"}:
         return SlicesDocument(max_share=value.get("max_share"), ttl=_period(value.get("ttl"), has_calendar=False))
     return int(value) if isinstance(value, float) and value.is_integer() else value
+
+
+def _durations(lockout: object) -> list[Any]:
+    several = lockout if isinstance(lockout, Sequence) and not isinstance(lockout, (str, bytes)) else [lockout]
+    return [_period(each, has_calendar=False) for each in several]
 
 
 def _period(value: Any, *, has_calendar: bool) -> Any:

@@ -25,13 +25,15 @@ WORDS = {
     for word in words.split()
 }
 _RATE = re.compile(r"([0-9]+)\s*(?:r|reqs?|requests?)?\s*(?:/|per)(.*)", re.DOTALL | re.IGNORECASE)
+#: Lists whose only entry can stand alone.
+_LISTS = ("by", "lockout", "replaces")
 _DURATION = re.compile(r"([0-9]*)\s*([A-Za-z]+)")
 
 
 def expanded(limit: LimitDocument) -> LimitDocument:
     """Returns a limit in the form of a response. An invalid value is left for the validation to report."""
     fields, has_calendar = vars(limit), limit.calendar is not None
-    changes: dict[str, Any] = {name: [fields[name]] for name in ("by", "replaces") if isinstance(fields[name], str)}
+    changes: dict[str, Any] = {name: [fields[name]] for name in _LISTS if isinstance(fields[name], str)}
     if isinstance(limit.per, str) and (per := period_of(limit.per, has_calendar=has_calendar)) not in (None, limit.per):
         changes["per"] = per
 

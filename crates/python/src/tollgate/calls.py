@@ -36,6 +36,7 @@ from tollgate.models import (
     CorrectionAnswer,
     CounterOperation,
     CountersAnswer,
+    CreditsAnswer,
     DecisionList,
     DoctorReport,
     ErrorSummary,
@@ -83,6 +84,7 @@ from tollgate.models import (
     QueueAnswer,
     QueueList,
     QueueQuota,
+    RateBy,
     ReconcileAnswer,
     RedisImportAnswer,
     RedriveAnswer,
@@ -110,10 +112,12 @@ from tollgate.models import (
     SlicesDocument,
     SpendAnswer,
     StatsAnswer,
+    SyncAnswer,
     TestAlertAnswer,
     TokenAnswer,
     TokenList,
     TokenScope,
+    UsageAnswer,
     WebhookSecretAnswer,
     WorkerAnswer,
     WorkerCount,
@@ -384,7 +388,7 @@ def reset(
     slice: Optional[int] = None,
     wait_ms: Optional[int] = None,
 ) -> Call[ResetAnswer]:
-    """Resets the buckets of a request's inline limits to full.
+    """Resets the buckets of a request's inline limits to full, and lifts their blocks.
 
     Args:
         endpoint: Endpoint of the request, such as `users/list`; also the value of the label `endpoint`.
@@ -543,11 +547,13 @@ def put_limit(
     replace: Optional[bool] = None,
     adaptive: Optional[bool] = None,
     algorithm: Optional[Algorithm] = None,
+    anchor: Optional[str] = None,
     burst_limit: Optional[int] = None,
     by: Optional[Union[Sequence[str], str]] = None,
     calendar: Optional[Calendar] = None,
     consistency: Optional[Consistency] = None,
     except_: Optional[Union[Mapping[str, LabelPatterns], Sequence[Mapping[str, LabelPatterns]]]] = None,
+    lockout: Optional[Union[Sequence[Period], str]] = None,
     match: Optional[Mapping[str, LabelPatterns]] = None,
     max_debt: Optional[int] = None,
     max_loss: Optional[int] = None,
@@ -555,6 +561,8 @@ def put_limit(
     per: Optional[Period] = None,
     prefix: Optional[str] = None,
     rate: Optional[Union[int, str]] = None,
+    rate_by: Optional[RateBy] = None,
+    record: Optional[bool] = None,
     replaces: Optional[Union[Sequence[str], str]] = None,
     requests_per_minute: Optional[int] = None,
     scope: Optional[LimitScope] = None,
@@ -564,6 +572,7 @@ def put_limit(
     source: Optional[LimitSource] = None,
     ttl: Optional[Period] = None,
     unit: Optional[str] = None,
+    warn_at: Optional[Sequence[int]] = None,
 ) -> Call[LimitDocument]:
     """Creates or replaces a limit.
 
@@ -572,8 +581,11 @@ def put_limit(
         replace: Whether to keep nothing of an existing limit's definition
         adaptive: If `true`, the limit is lowered under load and in the `reduced` and `emergency` modes
             (see `GET /v1/mode`). It never exceeds its configured value. Default: `false`.
-        algorithm: The rate limiting algorithm. If omitted, a limit with a period of a minute or more and
-            no `burst_limit` is a `sliding_window`, and any other is a `token_bucket`.
+        algorithm: The rate limiting algorithm. If omitted, a limit without `burst_limit` that has
+            `rate_by` or a period of a minute or more is a `sliding_window`, and any other is a
+            `token_bucket`.
+        anchor: The label with the day of the month, from 1 to 31, on which a bucket's window starts.
+            Requires a `calendar` and a period of `1mo`. If omitted, months start on the first.
         burst_limit: Capacity of a token or leaky bucket in units, or the number of permits for
             `concurrency`. Not allowed for windows. If omitted, it equals the rate.
         by: Up to 17 labels whose values select the bucket. A single label needs no list. `ip/64` uses the
@@ -583,6 +595,9 @@ def put_limit(
         consistency: The guarantee that the limit provides when a node fails. Default: `exact`.
         except_: Requests that are exempt from the limit, written like `match`: all labels of the map must
             match. With a list of maps, a request that matches any of them is exempt.
+        lockout: Up to 8 durations from `1s` to `30d`. A denial blocks its key for the first, and each
+            repeat within a day of a block's end takes the next. A single duration needs no list. If
+            omitted or empty, a denial blocks nothing.
         match: Up to 17 labels that a request must match, each with a value, a `*` pattern, a network such
             as `10.0.0.0/8`, or a list of them. `endpoint` also takes a route, such as `/users/{id}`. If
             empty, the limit matches every request. Default: `{}`.
@@ -602,6 +617,11 @@ def put_limit(
             minutes`. A value of 0 is a ban, which denies all matching requests without a retry time. For
             `concurrency`, this is an alternative to `burst_limit`. Other algorithms require either `rate`
             or `requests_per_minute`.
+        rate_by: Selects the rate of a window by a label, such as a customer's plan. A bucket keeps its
+            usage when the label changes. Other requests get `rate`, and a `rate` of 0 denies only those.
+            If omitted, all requests get `rate`.
+        record: If `true`, the allowed and denied units of each key are kept by hour for 14 days, and by
+            day for 400 days. `GET /v1/usage/{limit}` reports them. Default: `false`.
         replaces: Up to 16 limits that do not apply to a request that matches this one. They must count
             the same unit. A single name needs no list. If omitted or empty, all matching limits apply.
         requests_per_minute: Units per minute: shorthand for `rate` with `per: 1m`. A value of 0 bans all
@@ -621,6 +641,9 @@ def put_limit(
             If omitted, reservations last ten minutes and permits one minute.
         unit: The unit that the limit counts, such as `tokens`. The limit matches only requests with a
             cost in this unit. Default: `requests`.
+        warn_at: Up to 8 percentages of a window's rate, from 1 to 100. A key that reaches one causes a
+            notification, once in each window. A single percentage needs no list. If omitted or empty, no
+            notification is sent.
     """
     return Call(
         "PUT",
@@ -631,11 +654,13 @@ def put_limit(
             {
                 "adaptive": adaptive,
                 "algorithm": algorithm,
+                "anchor": anchor,
                 "burst_limit": burst_limit,
                 "by": by,
                 "calendar": calendar,
                 "consistency": consistency,
                 "except": except_,
+                "lockout": lockout,
                 "match": match,
                 "max_debt": max_debt,
                 "max_loss": max_loss,
@@ -643,6 +668,8 @@ def put_limit(
                 "per": per,
                 "prefix": prefix,
                 "rate": rate,
+                "rate_by": rate_by,
+                "record": record,
                 "replaces": replaces,
                 "requests_per_minute": requests_per_minute,
                 "scope": scope,
@@ -652,6 +679,7 @@ def put_limit(
                 "source": source,
                 "ttl": ttl,
                 "unit": unit,
+                "warn_at": warn_at,
             }
         ),
         idempotent=True,
@@ -673,11 +701,13 @@ def check_limit(
     replace: Optional[bool] = None,
     adaptive: Optional[bool] = None,
     algorithm: Optional[Algorithm] = None,
+    anchor: Optional[str] = None,
     burst_limit: Optional[int] = None,
     by: Optional[Union[Sequence[str], str]] = None,
     calendar: Optional[Calendar] = None,
     consistency: Optional[Consistency] = None,
     except_: Optional[Union[Mapping[str, LabelPatterns], Sequence[Mapping[str, LabelPatterns]]]] = None,
+    lockout: Optional[Union[Sequence[Period], str]] = None,
     match: Optional[Mapping[str, LabelPatterns]] = None,
     max_debt: Optional[int] = None,
     max_loss: Optional[int] = None,
@@ -685,6 +715,8 @@ def check_limit(
     per: Optional[Period] = None,
     prefix: Optional[str] = None,
     rate: Optional[Union[int, str]] = None,
+    rate_by: Optional[RateBy] = None,
+    record: Optional[bool] = None,
     replaces: Optional[Union[Sequence[str], str]] = None,
     requests_per_minute: Optional[int] = None,
     scope: Optional[LimitScope] = None,
@@ -694,6 +726,7 @@ def check_limit(
     source: Optional[LimitSource] = None,
     ttl: Optional[Period] = None,
     unit: Optional[str] = None,
+    warn_at: Optional[Sequence[int]] = None,
 ) -> Call[LimitDocument]:
     """Validates a limit without saving it.
 
@@ -702,8 +735,11 @@ def check_limit(
         replace: As for `PUT /v1/limits/{name}`
         adaptive: If `true`, the limit is lowered under load and in the `reduced` and `emergency` modes
             (see `GET /v1/mode`). It never exceeds its configured value. Default: `false`.
-        algorithm: The rate limiting algorithm. If omitted, a limit with a period of a minute or more and
-            no `burst_limit` is a `sliding_window`, and any other is a `token_bucket`.
+        algorithm: The rate limiting algorithm. If omitted, a limit without `burst_limit` that has
+            `rate_by` or a period of a minute or more is a `sliding_window`, and any other is a
+            `token_bucket`.
+        anchor: The label with the day of the month, from 1 to 31, on which a bucket's window starts.
+            Requires a `calendar` and a period of `1mo`. If omitted, months start on the first.
         burst_limit: Capacity of a token or leaky bucket in units, or the number of permits for
             `concurrency`. Not allowed for windows. If omitted, it equals the rate.
         by: Up to 17 labels whose values select the bucket. A single label needs no list. `ip/64` uses the
@@ -713,6 +749,9 @@ def check_limit(
         consistency: The guarantee that the limit provides when a node fails. Default: `exact`.
         except_: Requests that are exempt from the limit, written like `match`: all labels of the map must
             match. With a list of maps, a request that matches any of them is exempt.
+        lockout: Up to 8 durations from `1s` to `30d`. A denial blocks its key for the first, and each
+            repeat within a day of a block's end takes the next. A single duration needs no list. If
+            omitted or empty, a denial blocks nothing.
         match: Up to 17 labels that a request must match, each with a value, a `*` pattern, a network such
             as `10.0.0.0/8`, or a list of them. `endpoint` also takes a route, such as `/users/{id}`. If
             empty, the limit matches every request. Default: `{}`.
@@ -732,6 +771,11 @@ def check_limit(
             minutes`. A value of 0 is a ban, which denies all matching requests without a retry time. For
             `concurrency`, this is an alternative to `burst_limit`. Other algorithms require either `rate`
             or `requests_per_minute`.
+        rate_by: Selects the rate of a window by a label, such as a customer's plan. A bucket keeps its
+            usage when the label changes. Other requests get `rate`, and a `rate` of 0 denies only those.
+            If omitted, all requests get `rate`.
+        record: If `true`, the allowed and denied units of each key are kept by hour for 14 days, and by
+            day for 400 days. `GET /v1/usage/{limit}` reports them. Default: `false`.
         replaces: Up to 16 limits that do not apply to a request that matches this one. They must count
             the same unit. A single name needs no list. If omitted or empty, all matching limits apply.
         requests_per_minute: Units per minute: shorthand for `rate` with `per: 1m`. A value of 0 bans all
@@ -751,6 +795,9 @@ def check_limit(
             If omitted, reservations last ten minutes and permits one minute.
         unit: The unit that the limit counts, such as `tokens`. The limit matches only requests with a
             cost in this unit. Default: `requests`.
+        warn_at: Up to 8 percentages of a window's rate, from 1 to 100. A key that reaches one causes a
+            notification, once in each window. A single percentage needs no list. If omitted or empty, no
+            notification is sent.
     """
     return Call(
         "POST",
@@ -761,11 +808,13 @@ def check_limit(
             {
                 "adaptive": adaptive,
                 "algorithm": algorithm,
+                "anchor": anchor,
                 "burst_limit": burst_limit,
                 "by": by,
                 "calendar": calendar,
                 "consistency": consistency,
                 "except": except_,
+                "lockout": lockout,
                 "match": match,
                 "max_debt": max_debt,
                 "max_loss": max_loss,
@@ -773,6 +822,8 @@ def check_limit(
                 "per": per,
                 "prefix": prefix,
                 "rate": rate,
+                "rate_by": rate_by,
+                "record": record,
                 "replaces": replaces,
                 "requests_per_minute": requests_per_minute,
                 "scope": scope,
@@ -782,6 +833,7 @@ def check_limit(
                 "source": source,
                 "ttl": ttl,
                 "unit": unit,
+                "warn_at": warn_at,
             }
         ),
         idempotent=True,
@@ -893,6 +945,33 @@ def review_limits(limits: Sequence[LimitDocument], *, replace: Optional[bool] = 
     )
 
 
+def sync_limits(
+    limits: Sequence[LimitDocument],
+    *,
+    replace: Optional[bool] = None,
+    dry_run: Optional[bool] = None,
+    prune: Optional[bool] = None,
+) -> Call[SyncAnswer]:
+    """Makes the limits equal to a list.
+
+    Args:
+        limits: The limits to create or change.
+        replace: As for `PUT /v1/limits/{name}`
+        dry_run: If `true`, the difference is returned and nothing is changed. Default: `false`.
+        prune: If `true`, other limits are deleted, except those of keys, providers and the nodes' files.
+            Default: `false`.
+    """
+    return Call(
+        "POST",
+        "/v1/limit_sync",
+        SyncAnswer,
+        query=present({"replace": replace}),
+        body=present({"dry_run": dry_run, "limits": limits, "prune": prune}),
+        idempotent=True,
+        takes_ms=60_000,
+    )
+
+
 def search_limits(
     *,
     search: Optional[str] = None,
@@ -969,7 +1048,7 @@ def reset_bucket(
     region: Optional[str] = None,
     labels: Optional[Mapping[str, Union[str, int, bool]]] = None,
 ) -> Call[None]:
-    """Resets a bucket to full.
+    """Resets a bucket to full, and lifts its block.
 
     Args:
         limit: Name of the limit
@@ -1016,6 +1095,38 @@ def correct_bucket(
     )
 
 
+def grant_credits(
+    limit: str,
+    id: str,
+    units: int,
+    *,
+    prefix: Optional[str] = None,
+    region: Optional[str] = None,
+    labels: Optional[Mapping[str, Union[str, int, bool]]] = None,
+) -> Call[CreditsAnswer]:
+    """Grants credits to a bucket.
+
+    Args:
+        limit: Name of the limit
+        id: Identifies the purchase, such as the number of an invoice: 1 to 256 bytes. An ID adds units to
+            a bucket only once, and is remembered for 400 days.
+        units: Units to add to the capacity of the current window; at least 1.
+        prefix: Prefix (namespace) of the bucket. Defaults to `app`
+        region: Region of the bucket, if the limit has `scope: region`. Defaults to that of the receiving
+            node
+        labels: Label values by name.
+    """
+    return Call(
+        "POST",
+        path("/v1/buckets/{}/credits", limit),
+        CreditsAnswer,
+        query=present({"prefix": prefix, "region": region, **(labels or {})}),
+        body=present({"id": id, "units": units}),
+        idempotent=True,
+        takes_ms=30_000,
+    )
+
+
 def reconcile_bucket(
     limit: str,
     *,
@@ -1041,6 +1152,84 @@ def reconcile_bucket(
         query=present({"prefix": prefix, "region": region, **(labels or {})}),
         body=present({"dry_run": dry_run}),
         takes_ms=30_000,
+    )
+
+
+def usage(
+    limit: str,
+    *,
+    by: Optional[str] = None,
+    since: Optional[str] = None,
+    until: Optional[str] = None,
+    prefix: Optional[str] = None,
+    after: Optional[str] = None,
+    labels: Optional[Mapping[str, Union[str, int, bool]]] = None,
+) -> Call[UsageAnswer]:
+    """Reports the recorded usage of a limit's keys.
+
+    Args:
+        limit: Name of the limit
+        by: `month`, `day` or `hour`. If omitted, each key has one row
+        since: First day: a date, a month, an RFC 3339 time, a duration such as `7d`, `today`,
+            `yesterday`, `week` or `month`. Defaults to the start of the month of `until`, or by hour to
+            `until`
+        until: Last day, inclusive, in the same forms. Defaults to today
+        prefix: Report only the keys of this prefix
+        after: The `next` of the previous page
+        labels: Label values by name.
+    """
+    return Call(
+        "GET",
+        path("/v1/usage/{}", limit),
+        UsageAnswer,
+        query=present({"by": by, "since": since, "until": until, "prefix": prefix, "after": after, **(labels or {})}),
+        idempotent=True,
+        takes_ms=20_000,
+    )
+
+
+def export_usage(
+    limit: str,
+    *,
+    by: Optional[str] = None,
+    since: Optional[str] = None,
+    until: Optional[str] = None,
+    prefix: Optional[str] = None,
+    after: Optional[str] = None,
+    format: Optional[str] = None,
+    labels: Optional[Mapping[str, Union[str, int, bool]]] = None,
+) -> Call[str]:
+    """Reports the recorded usage of a limit's keys.
+
+    Args:
+        limit: Name of the limit
+        by: `month`, `day` or `hour`. If omitted, each key has one row
+        since: First day: a date, a month, an RFC 3339 time, a duration such as `7d`, `today`,
+            `yesterday`, `week` or `month`. Defaults to the start of the month of `until`, or by hour to
+            `until`
+        until: Last day, inclusive, in the same forms. Defaults to today
+        prefix: Report only the keys of this prefix
+        after: The `next` of the previous page
+        format: `json` or `csv`. Defaults to the `Accept` header, or else JSON
+        labels: Label values by name.
+    """
+    return Call(
+        "GET",
+        path("/v1/usage/{}", limit),
+        str,
+        query=present(
+            {
+                "by": by,
+                "since": since,
+                "until": until,
+                "prefix": prefix,
+                "after": after,
+                "format": format,
+                **(labels or {}),
+            }
+        ),
+        idempotent=True,
+        takes_ms=60_000,
     )
 
 

@@ -17,7 +17,7 @@ from tollgate._call import Call, Policy
 from tollgate._clock import program_clock
 from tollgate._held_permit import AsyncHeldPermit, HeldPermit, detach
 from tollgate._limiter_request import LimiterRequest, key_labels
-from tollgate._rates import Figures
+from tollgate._rates import Figures, Lockout
 from tollgate._side_loop import from_trio, is_trio, on_asyncio
 from tollgate._timers import wait_first
 from tollgate._turns import Turns
@@ -57,6 +57,7 @@ class Limiter:
         key: Optional[Key] = None,
         cost: Cost = 1,
         timeout: Optional[float] = None,
+        lockout: Optional[Lockout] = None,
         enabled: bool = True,
         url: Union[str, Sequence[str], None] = None,
         prefix: str = "app",
@@ -71,13 +72,14 @@ class Limiter:
             key: Selects separate buckets, for example for each host or customer.
             cost: Units that each use takes.
             timeout: Maximum wait for capacity in seconds. Default: no maximum.
+            lockout: How long a denial blocks its key, as in `tollgate.web.Limit`. A use that has to wait is a denial.
             enabled: False to admit everything without calling a node.
             url: Node URLs or `memory://`. Default: TOLLGATE_URL, or a node on localhost.
             prefix: Namespace of the buckets.
             fallback: Policy during an outage, as in `Client`. Default: raise `Unavailable`.
             **client_options: Further arguments of `Client`, such as `token`.
         """
-        self._request = LimiterRequest(limits, name, prefix)
+        self._request = LimiterRequest(limits, name, prefix, lockout)
         self._client = Client(url, fallback=fallback, **client_options)
         self._async_client = AsyncClient(url, fallback=fallback, **client_options)
         self._turns = Turns()

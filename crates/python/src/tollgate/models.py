@@ -757,9 +757,10 @@ class BreakerStats:
 class BucketAnswer:
     """The response to `GET /v1/buckets/{limit}`: the state of a limit for one combination of label values."""
 
-    #: The limit's `by` labels, with this bucket's values. A regional limit's bucket also has its `region`.
+    #: The limit's `by` labels, with this bucket's values, and the given ones of `rate_by` and `anchor`. A regional
+    #: limit's bucket also has its `region`.
     labels: dict[str, str]
-    #: Capacity of the bucket, in units.
+    #: Capacity of the bucket, in units, including `credits`.
     limit: int
     #: Name of the limit.
     name: str
@@ -771,6 +772,10 @@ class BucketAnswer:
     reset_after_ms: int
     #: Milliseconds until one unit is available, rounded up. It is 0 if one is available now, and omitted for a ban.
     retry_after_ms: Optional[int] = None
+    #: Units that were granted on top of the rate for the current window.
+    credits: Optional[int] = None
+    #: Units that count against the capacity. In a window they can exceed it, as after a downgrade.
+    used: Optional[int] = None
 
 
 @dataclass(frozen=True)
@@ -807,6 +812,16 @@ class BuiltInPrice:
     model: str
     #: The list prices.
     prices: PriceDocument
+
+
+@dataclass(frozen=True)
+class ChangedLimit:
+    """Two definitions of one limit."""
+
+    #: The definition that replaces it.
+    after: LimitDocument
+    #: The cluster's definition.
+    before: LimitDocument
 
 
 @dataclass(frozen=True)
@@ -926,6 +941,27 @@ class CountersRequest:
     operations: list[CounterOperation]
     #: Namespace of the counters.
     prefix: Optional[str] = None
+
+
+@dataclass(frozen=True)
+class CreditsAnswer:
+    """The effect of granting credits."""
+
+    #: Units that this request has added. It is 0 if the ID has added them before.
+    granted: int
+    #: The bucket afterwards. Omitted if it could not be read.
+    bucket: Optional[BucketAnswer] = None
+
+
+@dataclass(frozen=True)
+class CreditsRequest:
+    """The body of `POST /v1/buckets/{limit}/credits`."""
+
+    #: Identifies the purchase, such as the number of an invoice: 1 to 256 bytes. An ID adds units to a bucket only
+    #: once, and is remembered for 400 days.
+    id: str
+    #: Units to add to the capacity of the current window; at least 1.
+    units: int
 
 
 @dataclass(frozen=True)
@@ -1546,6 +1582,8 @@ class LimitAnswer:
     undecided: Optional[bool] = None
     #: Unit of `limit` and `remaining`. Omitted if the unit is `requests`.
     unit: Optional[str] = None
+    #: Units in use, up to the capacity. Only the response to a request with a cost of 0 has this field.
+    used: Optional[int] = None
 
 
 @dataclass(frozen=True)
@@ -1569,8 +1607,8 @@ class LimitDocument:
     #: If `true`, the limit is lowered under load and in the `reduced` and `emergency` modes (see `GET /v1/mode`). It
     #: never exceeds its configured value. Default: `false`.
     adaptive: Optional[bool] = None
-    #: The rate limiting algorithm. If omitted, a limit with a period of a minute or more and no `burst_limit` is a
-    #: `sliding_window`, and any other is a `token_bucket`.
+    #: The rate limiting algorithm. If omitted, a limit without `burst_limit` that has `rate_by` or a period of a
+    #: minute or more is a `sliding_window`, and any other is a `token_bucket`.
     algorithm: Optional[Algorithm] = None
     #: Capacity of a token or leaky bucket in units, or the number of permits for `concurrency`. Not allowed for
     #: windows. If omitted, it equals the rate.
@@ -1639,6 +1677,21 @@ class LimitDocument:
     except_: Optional[Union[dict[str, LabelPatterns], list[dict[str, LabelPatterns]]]] = field(
         default=None, metadata={"name": "except"}
     )
+    #: The label with the day of the month, from 1 to 31, on which a bucket's window starts. Requires a `calendar` and
+    #: a period of `1mo`. If omitted, months start on the first.
+    anchor: Optional[str] = None
+    #: Up to 8 durations from `1s` to `30d`. A denial blocks its key for the first, and each repeat within a day of a
+    #: block's end takes the next. A single duration needs no list. If omitted or empty, a denial blocks nothing.
+    lockout: Optional[list[Period]] = None
+    #: Selects the rate of a window by a label, such as a customer's plan. A bucket keeps its usage when the label
+    #: changes. Other requests get `rate`, and a `rate` of 0 denies only those. If omitted, all requests get `rate`.
+    rate_by: Optional[RateBy] = None
+    #: If `true`, the allowed and denied units of each key are kept by hour for 14 days, and by day for 400 days. `GET
+    #: /v1/usage/{limit}` reports them. Default: `false`.
+    record: Optional[bool] = None
+    #: Up to 8 percentages of a window's rate, from 1 to 100. A key that reaches one causes a notification, once in
+    #: each window. A single percentage needs no list. If omitted or empty, no notification is sent.
+    warn_at: Optional[list[int]] = None
 
 
 @dataclass(frozen=True)
@@ -2587,6 +2640,16 @@ class QuotaExceeded:
 
 
 @dataclass(frozen=True)
+class RateBy:
+    """Selects the rate of a window by a label."""
+
+    #: The label, such as `plan`.
+    label: str
+    #: The units in each period for up to 1,000 values of the label. If omitted, the label holds the number of units.
+    values: Optional[dict[str, int]] = None
+
+
+@dataclass(frozen=True)
 class RecentAlert:
     """A resolved alert."""
 
@@ -3427,6 +3490,32 @@ class SurvivalAnswer:
 
 
 @dataclass(frozen=True)
+class SyncAnswer:
+    """The response to `POST /v1/limit_sync`."""
+
+    #: The limits whose definitions differ.
+    changed: list[ChangedLimit]
+    #: The new limits.
+    created: list[LimitDocument]
+    #: The limits that `prune` deletes.
+    deleted: list[LimitDocument]
+    #: The names of the unlisted limits that `prune` leaves, because a key, a provider or a node's file defines them.
+    kept: list[str]
+
+
+@dataclass(frozen=True)
+class SyncRequest:
+    """The body of `POST /v1/limit_sync`."""
+
+    #: The limits to create or change.
+    limits: list[LimitDocument]
+    #: If `true`, the difference is returned and nothing is changed. Default: `false`.
+    dry_run: Optional[bool] = None
+    #: If `true`, other limits are deleted, except those of keys, providers and the nodes' files. Default: `false`.
+    prune: Optional[bool] = None
+
+
+@dataclass(frozen=True)
 class TestAlertAnswer:
     """The response to `POST /v1/alerts/test`."""
 
@@ -3509,6 +3598,44 @@ class UndeliveredMessage:
     says: str
     #: Creation time, in Unix milliseconds.
     written_ms: int
+
+
+@dataclass(frozen=True)
+class UsageAnswer:
+    """The response to `GET /v1/usage/{limit}`."""
+
+    #: The labels that identify a key.
+    labels: list[str]
+    #: Name of the limit.
+    name: str
+    #: The usage, ordered by key and then by time. Periods without usage are omitted.
+    rows: list[UsageRow]
+    #: The first day of the report, such as `2026-03-01`.
+    since: str
+    #: The time zone of the days: that of the limit's `calendar`, or else `UTC`.
+    time_zone: str
+    #: The last day of the report, inclusive.
+    until: str
+    #: Pass it as `after` to read the next page. Omitted on the last page.
+    next: Optional[str] = None
+
+
+@dataclass(frozen=True)
+class UsageRow:
+    """The usage of one key in one period, in the limit's unit."""
+
+    #: The units of allowed requests. A settlement replaces its reservation's estimate.
+    allowed: int
+    #: The units of the requests that this limit denied.
+    denied: int
+    #: The key's value for each label. It is empty for requests without the label, and a hash for a secret.
+    labels: dict[str, str]
+    #: The allowed units that exceeded the quota of a shadow limit.
+    overage: int
+    #: The key's prefix. `(other)` stands for the keys beyond the ledger's bound.
+    prefix: str
+    #: The month (`2026-03`), day (`2026-03-01`) or hour (`2026-03-01T14:00:00+00:00`), if the report has `by`.
+    period: Optional[str] = None
 
 
 @dataclass(frozen=True)

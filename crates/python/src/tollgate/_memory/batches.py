@@ -114,7 +114,7 @@ class Batches:
             costs = {unit: cost * len(group) for unit, cost in body["costs"].items()}
             costs["requests"] = sum(body["item_costs"][place] for place in group)
             matches = self._limiter.matching({**body, "costs": costs}, inline)
-            rulings = self._limiter.decide(matches, self._now())
+            rulings = self._limiter.decide(matches, self._now(), is_final=len(group) == 1)
             denial = longest_denial(rulings)
             if denial is None:
                 for place in group:

@@ -66,7 +66,7 @@ class Bucket(abc.ABC):
 
     def converted(self, rule: Rule, now: int) -> Bucket:
         """Returns a bucket of another kind, in which the units that still count are spent at `now`."""
-        successor, used = bucket_type(rule)(rule), self._used(now)
+        successor, used = bucket_type(rule)(rule), self.used(now)
         self._conversion = Conversion(successor, now, successor.take(used, now) if used else 0, used)
         return successor
 
@@ -89,7 +89,7 @@ class Bucket(abc.ABC):
         return receipt
 
     @abc.abstractmethod
-    def _used(self, now: int) -> int:
+    def used(self, now: int) -> int:
         """The units that count, including debt, rounded up."""
 
     def is_idle(self, now: int) -> bool:
@@ -149,7 +149,7 @@ class Paced(Bucket):
     def _receipt_before(self, receipt: int, units: int, /) -> int:
         return receipt - units * FRACTIONS
 
-    def _used(self, now: int) -> int:
+    def used(self, now: int) -> int:
         return -((self._refilled(now) - self._taken) // FRACTIONS)
 
     def _refilled(self, now: int) -> int:
@@ -196,10 +196,10 @@ class Windowed(Bucket):
     def adopt(self, rule: Rule, now: int, /) -> None:
         old, self.rule = self.rule, rule
         if (old.algorithm, old.period, old.zone) != (rule.algorithm, rule.period, rule.zone):
-            used = self._used(now)
+            used = self.used(now)
             self._uses = (rule.use(used, now),) if used else ()
 
-    def _used(self, now: int) -> int:
+    def used(self, now: int) -> int:
         return sum(use.units for use in unexpired(self._uses, now))
 
 
@@ -215,7 +215,7 @@ class Permitted(Bucket):
 
     def status(self, units: int, ahead: int, now: int) -> Status:
         permits = self._permits
-        free = self.rule.capacity - self._used(now) - ahead
+        free = self.rule.capacity - self.used(now) - ahead
         expiries = ((permit.expires, permit.units) for permit in permits.by_holder.values())
         wait = max(int(freed_at(expiries, units - free, now)) - now, 1) if units > free else 0
         reset = int(permits.last_expiry()) - now if permits.units else 0
@@ -231,7 +231,7 @@ class Permitted(Bucket):
         self._permits.remove(receipt)
         return min(held.units, units) if held else 0
 
-    def _used(self, now: int) -> int:
+    def used(self, now: int) -> int:
         self._permits.prune(now)
         return self._permits.units
 

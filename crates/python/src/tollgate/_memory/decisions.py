@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any, Callable, Optional
 
-from tollgate._matching import inline_key
+from tollgate._matching import inline_key, is_peek
 from tollgate._memory import responses
 from tollgate._memory.clock import MILLISECOND, Waiting, millis
 from tollgate._memory.guards import Guards
@@ -44,7 +44,7 @@ class Decisions:
             return responses.decision([denial])
 
         rulings = yield from self._decide(body, inline, reserves=reserves)
-        answer = responses.decision(rulings)
+        answer = responses.decision(rulings, is_peek=is_peek(body) and not reserves)
         if not answer:
             _check_capacity([ruling.match for ruling in rulings])
         has_permits = any(each.match.rule.is_of_permits for each in rulings) and any(each.bucket for each in rulings)

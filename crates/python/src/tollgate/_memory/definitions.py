@@ -89,6 +89,8 @@ class Definitions:
         return BucketAnswer(
             name=name,
             limit=status.limit,
+            used=self._limiter.used(match, now),
+            credits=0,
             remaining=status.remaining,
             reset_after_ms=millis(status.reset),
             retry_after_ms=status.wait and millis(status.wait),

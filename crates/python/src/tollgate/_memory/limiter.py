@@ -8,9 +8,10 @@ from dataclasses import replace
 from typing import NamedTuple, Optional
 
 from tollgate._limit_index import LimitIndex
+from tollgate._lockout import REPEAT, Block
 from tollgate._matching import Request, bucket_key, cost_in, inline_key
-from tollgate._memory.buckets import Bucket, Status, bucket_type
-from tollgate._memory.clock import Wait
+from tollgate._memory.buckets import Bucket, Status, Windowed, bucket_type
+from tollgate._memory.clock import SECOND, Wait
 from tollgate._memory.queues import Queues
 from tollgate._memory.rule import Rule
 from tollgate._memory.table import Table
@@ -57,6 +58,16 @@ class Ruling(NamedTuple):
         return 0 if not self.denies else math.inf if self.status.wait is None else self.status.wait
 
 
+class _Blocked(NamedTuple):
+    """A block, and the name of its limit."""
+
+    name: str
+    block: Block
+
+    def is_idle(self, now: int) -> bool:
+        return self.block.is_idle(now)
+
+
 def longest_denial(rulings: Sequence[Ruling]) -> Optional[Ruling]:
     """The limit that delays a request most; None if the request is allowed."""
     return max((ruling for ruling in rulings if ruling.denies), key=lambda ruling: ruling.delay, default=None)
@@ -72,6 +83,7 @@ class Limiter:
         self.permille = 1000
         self._index: Optional[LimitIndex] = None
         self._buckets: Table[Bucket] = Table("buckets in use", MAX_BUCKETS)
+        self._blocks: Table[_Blocked] = Table("blocked keys", MAX_BUCKETS)
 
     def put(self, rule: Rule, now: int) -> None:
         """Adds or replaces a limit. Usage is preserved unless the limit changes to or from permits."""
@@ -91,6 +103,8 @@ class Limiter:
         self._index = None
         for key in [key for key, bucket in self._buckets.entries.items() if bucket.rule.name == name]:
             del self._buckets.entries[key]
+        for key in [key for key, blocked in self._blocks.entries.items() if blocked.name == name]:
+            del self._blocks.entries[key]
         self.queues.wake_all()
 
     def scale(self, permille: int, now: int) -> None:
@@ -135,12 +149,33 @@ class Limiter:
             cost = 0
         if rule.is_ban or cost > rule.capacity:
             return Ruling(match, Status(0 if rule.is_ban else rule.capacity, 0, None, 0))
-        bucket = self._adopt(key, rule, now)
-        return Ruling(match, bucket.status(max(cost, 1), self.queues.ahead(key, ticket), now))
+        status = self._adopt(key, rule, now).status(max(cost, 1), self.queues.ahead(key, ticket), now)
+        if rule.lockout and now < (until := self._block(key).until):
+            left = int(until) - now
+            status = Status(status.limit, 0, max(status.wait or 0, left), max(status.reset, left))
+        return Ruling(match, status)
 
-    def decide(self, matches: Sequence[Match], now: int, ticket: float = math.inf) -> list[Ruling]:
-        """Charges every limit that has capacity, unless one denies the request."""
-        rulings = [self.check(match, now, ticket) for match in matches]
+    def _block(self, key: int) -> Block:
+        blocked = self._blocks.entries.get(key)
+        return blocked.block if blocked else Block()
+
+    def _check_and_block(self, match: Match, now: int, ticket: float) -> Ruling:
+        """Like `check`, but a denial starts a block, unless it is that of a peek or can never end."""
+        ruling, (rule, key, cost) = self.check(match, now, ticket), match
+        if not (rule.lockout and ruling.status.wait and 0 < cost <= rule.capacity):
+            return ruling
+        self._blocks.make_room(key not in self._blocks.entries, now)
+        self._blocks.entries[key] = _Blocked(
+            rule.name, self._block(key).after_denial(rule.lockout, REPEAT * SECOND, now)
+        )
+        return self.check(match, now, ticket)
+
+    def decide(
+        self, matches: Sequence[Match], now: int, ticket: float = math.inf, *, is_final: bool = True
+    ) -> list[Ruling]:
+        """Charges every limit that has capacity, unless one denies the request. Only a final denial starts a block."""
+        check = self._check_and_block if is_final else self.check
+        rulings = [check(match, now, ticket) for match in matches]
         if longest_denial(rulings):
             return rulings
         self._buckets.make_room(sum(1 for match in matches if match.cost and not self.stored(match.key)), now)
@@ -171,7 +206,17 @@ class Limiter:
         """The bucket of a key; None if it has no usage."""
         return self._buckets.entries.get(key)
 
+    def used(self, match: Match, now: int) -> int:
+        """The units that count against a bucket, whatever its block or ban. Only a window reports its debt."""
+        rule = replace(match.rule, is_ban=False, lockout=())
+        bucket = self.stored(match.key)
+        if isinstance(bucket, Windowed) and bucket_type(rule) is Windowed:
+            return bucket.used(now)
+        status = self.check(match._replace(rule=rule), now).status
+        return status.limit - status.remaining
+
     def reset(self, key: int) -> None:
-        """Clears the usage of a bucket, including its permits."""
+        """Clears the usage of a bucket, including its permits and its blocks."""
+        self._blocks.entries.pop(key, None)
         self._buckets.entries.pop(key, None)
         self.queues.wake(key)

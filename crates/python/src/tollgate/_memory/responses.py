@@ -18,9 +18,9 @@ REGISTERED_UNITS = ("content-bytes", "concurrent-requests")
 MAX_INTEGER = 999_999_999_999_999
 
 
-def decision(rulings: Sequence[Ruling]) -> AcquireAnswer:
+def decision(rulings: Sequence[Ruling], *, is_peek: bool = False) -> AcquireAnswer:
     """Builds a response from the most restrictive limit."""
-    states = [_state(ruling) for ruling in rulings]
+    states = [_state(ruling, is_peek=is_peek) for ruling in rulings]
     if not rulings:
         return AcquireAnswer(
             allowed=True, degraded=False, limits=states, remaining=None, reset_after_ms=0, retry_after_ms=0
@@ -70,13 +70,14 @@ def rejection(error: Refused, place: int) -> AcquireResult:
     return AcquireResult(status=error.status, type="about:blank", title=title, detail=str(error), field=field)
 
 
-def _state(ruling: Ruling) -> LimitAnswer:
+def _state(ruling: Ruling, *, is_peek: bool) -> LimitAnswer:
     rule, status = ruling.match.rule, ruling.status
     return LimitAnswer(
         name=rule.name,
         allowed=ruling.fits,
         limit=status.limit,
         remaining=status.remaining,
+        used=status.limit - status.remaining if is_peek else None,
         reset_after_ms=millis(status.reset),
         retry_after_ms=status.wait and millis(status.wait),
         shard=0,

@@ -51,6 +51,8 @@ class Rule:
     #: Time zone of a calendar window.
     zone: Optional[tzinfo]
     is_ban: bool
+    #: Durations of a key's first block and its repeats.
+    lockout: tuple[int, ...]
 
     @classmethod
     def of(cls, name: str, limit: LimitDocument) -> Rule:
@@ -70,6 +72,7 @@ class Rule:
             ttl=length if is_of_permits else _nanos(seconds(limit.ttl or RESERVATION_TTL)),
             zone=_zone(limit.calendar.lower()) if limit.calendar else None,
             is_ban=not allowed,
+            lockout=tuple(_nanos(seconds(duration)) for duration in limit.lockout or ()),
         )
 
     @property
@@ -137,10 +140,12 @@ class Rule:
             calendar=None if self.zone is None else getattr(self.zone, "key", "utc"),
             consistency=limit.consistency or "exact",
             except_=exceptions[0] if len(exceptions) == 1 else exceptions or None,
+            lockout=[_period_text(duration) for duration in self.lockout] or None,
             match=_canonical_conditions(limit.match or {}) or None,
             on_unavailable=limit.on_unavailable or "error",
             per=None,
             rate=None,
+            record=None,
             replaces=list(limit.replaces or ()) or None,
             requests_per_minute=None,
             scope="region" if limit.scope == "region" else None,
@@ -150,6 +155,7 @@ class Rule:
             source=None,
             ttl=_period_text(self.ttl),
             unit=None if self.unit == "requests" else self.unit,
+            warn_at=None,
         )
         if self.is_of_permits:
             return replace(common, rate=0 if self.is_ban else None)

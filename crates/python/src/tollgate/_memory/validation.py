@@ -11,7 +11,7 @@ from typing import Any, Optional
 
 from tollgate._call import MAX_WAIT_MS
 from tollgate._json import dumps, loads, with_attribute_names
-from tollgate._limit_validation import InvalidLimit, validate_limit, validate_prefix
+from tollgate._limit_validation import InvalidLimit, check_without_plans, validate_limit, validate_prefix
 from tollgate._matching import INLINE, identity
 from tollgate._memory.rule import Rule
 from tollgate.errors import Refused
@@ -27,6 +27,9 @@ MAX_ITEMS = 10_000
 MAX_VALUE_BYTES = 256
 DAY_MS = 86_400_000
 
+_SAME_BUCKET = (
+    "differs from another inline limit of this request only in rate, burst, `max_loss` or `lockout`: give each a `name`"
+)
 _ENDPOINT = re.compile(r"[A-Za-z0-9._/-]{1,128}")
 _NAME = re.compile(r"[A-Za-z0-9_.-]{1,64}")
 _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
@@ -155,10 +158,7 @@ def _inline_rules(text: bytes) -> tuple[Rule, ...]:
     for field, limit in by_field.items():
         require(isinstance(limit, dict), field, "must be a limit")
         rule = parse_rule(limit, within=f"{field}.")
-        problem = (
-            "differs from another inline limit of this request only in rate, burst or `max_loss`: give each a `name`"
-        )
-        require(rules.setdefault(identity(rule.document), rule) is rule, field, problem)
+        require(rules.setdefault(identity(rule.document), rule) is rule, field, _SAME_BUCKET)
     return tuple(rules.values())
 
 
@@ -166,6 +166,8 @@ def parse_rule(fields: Body, within: str = "") -> Rule:
     """Parses a configured limit, or the inline limit whose fields have the path `within`."""
     _check_fields(fields, _LIMIT_FIELDS, within)
     try:
+        if not within:
+            check_without_plans(fields, "needs a Tollgate server, not memory://")
         valid = validate_limit(LimitDocument(**with_attribute_names(LimitDocument, fields)), is_inline=bool(within))
         limit = loads(LimitDocument, dumps(valid))
         return Rule.of(INLINE + (limit.name or "limit") if within else limit.name or "", limit)

@@ -12,8 +12,8 @@ from tollgate import calls
 from tollgate._acquire import call_with_body
 from tollgate._call import Call
 from tollgate._gate import POLICIES, Placed
-from tollgate._limit_validation import MAX_SPAN_MS, MAX_UNITS
-from tollgate._matching import INLINE, LAYER, MAX_DEBT_BURSTS, identity, label_value, period
+from tollgate._limit_validation import MAX_SPAN_MS
+from tollgate._matching import INLINE, LAYER, MAX_DEBT_BURSTS, MAX_UNITS, identity, label_value, period
 from tollgate._web.callbacks import Callback, valid_value
 from tollgate._web.limit import MAX_RATES, OWN_UNIT, Rate
 from tollgate._web.route import METHODS
@@ -198,7 +198,8 @@ def _with_credit(bucket: LimitDocument, cost: int) -> LimitDocument:
     burst = bucket.burst_limit or 0
     debt = MAX_DEBT_BURSTS * burst if bucket.max_debt is None else bucket.max_debt
     most = min(MAX_SPAN_MS * (bucket.rate or 1) // round(period(bucket) * 1000), MAX_UNITS)
-    return replace(bucket, burst_limit=min(max(burst + debt, cost), most))
+    # A block would deny the charge.
+    return replace(bucket, burst_limit=min(max(burst + debt, cost), most), lockout=None)
 
 
 def _merged_labels(claims: Sequence[Claim]) -> dict[str, str]:

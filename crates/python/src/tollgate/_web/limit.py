@@ -8,8 +8,8 @@ from dataclasses import replace
 from typing import Any, Callable, NamedTuple, Optional, TypedDict, Union
 
 from tollgate import _rates
-from tollgate._limit_validation import MAX_UNITS, InvalidLimit
-from tollgate._matching import identity
+from tollgate._limit_validation import InvalidLimit
+from tollgate._matching import MAX_UNITS, identity
 from tollgate._web.addresses import PEER_ADDRESS, is_address
 from tollgate._web.callbacks import Labels, callback, digest, resolved
 from tollgate._web.names import description_of, fitted, kind_of, numbered, quota_of
@@ -37,6 +37,7 @@ class CountingOptions(TypedDict, total=False):
     per_method: bool
     exempt_when: Callable[..., object]
     deduct_when: Callable[..., object]
+    lockout: _rates.Lockout
     scope: str
     error_message: str
     override_defaults: bool
@@ -70,6 +71,7 @@ class Limit:
         per_method: bool = False,
         exempt_when: Optional[Callable[..., object]] = None,
         deduct_when: Optional[Callable[..., object]] = None,
+        lockout: Optional[_rates.Lockout] = None,
         scope: Optional[str] = None,
         error_message: Optional[str] = None,
         override_defaults: Optional[bool] = None,
@@ -87,6 +89,8 @@ class Limit:
             per_method: True to give each method its own bucket.
             exempt_when: Returns true to skip this limit.
             deduct_when: Takes the response, and returns false to refund the cost.
+            lockout: How long a denial blocks the caller, such as `"15m"`. With a list such as `["15m", "1h"]`, each
+                repeat within a day of a block's end takes the next. It applies to each rate that has none of its own.
             scope: Name of a bucket that several routes share.
             error_message: The detail of a 429 response.
             override_defaults: Whether the limit replaces the default limits. Default: only a decorator does.
@@ -104,6 +108,7 @@ class Limit:
         self.override_defaults = override_defaults
         self._cost = callback("cost", cost) if callable(cost) else None if cost is None else _valid_cost(cost)
         self._methods = None if methods is None else _valid_methods(methods)
+        self._lockout = lockout
         self._provider = callback("figures", figures) if callable(figures) else None
         self._documents = [] if figures is None or callable(figures) else self._parse(figures)
         self.is_shadow = bool(self._documents) and all(document.shadow for document in self._documents)
@@ -134,8 +139,13 @@ class Limit:
 
         if scope is not None and not (isinstance(scope, str) and scope):
             raise TypeError(f"scope: must be a non-empty string, not {scope!r}")
-        if figures is None and (deduct_when or scope or per_method or error_message):
-            raise ValueError('deduct_when, scope, per_method and error_message need a rate, such as "5/minute"')
+        if figures is None and (deduct_when or lockout is not None or scope or per_method or error_message):
+            raise ValueError(
+                'deduct_when, lockout, scope, per_method and error_message need a rate, such as "5/minute"'
+            )
+        if callable(figures):
+            # An invalid lockout must fail at startup, before the function has returned a rate.
+            _rates.parse_limits(1, lockout)
 
     def counts(self, method: str) -> bool:
         """True if the limit applies to an HTTP method."""
@@ -173,7 +183,7 @@ class Limit:
         return repr((functions, rates))
 
     def _parse(self, figures: _rates.Figures) -> list[LimitDocument]:
-        documents = _parsed(figures)
+        documents = _parsed(figures, self._lockout)
         if len(documents) > MAX_RATES:
             raise ValueError(f"a limit can have at most {MAX_RATES} rates")
         named = [identity(document) for document in documents if document.name]
@@ -253,9 +263,9 @@ class _UnknownField(InvalidLimit, TypeError):  # noqa: N818 - named like its bas
     """Also a `TypeError`, like an unknown argument of `LimitDocument`."""
 
 
-def _parsed(figures: _rates.Figures) -> list[LimitDocument]:
+def _parsed(figures: _rates.Figures, lockout: Optional[_rates.Lockout]) -> list[LimitDocument]:
     try:
-        return _rates.parse_limits(figures)
+        return _rates.parse_limits(figures, lockout)
     except InvalidLimit as error:
         if isinstance(figures, Mapping) and error.field in figures and not hasattr(LimitDocument, error.field):
             raise _UnknownField(error.field, error.problem) from None

@@ -212,7 +212,11 @@ class Passage:
         """Denies a caller that has used up its requests that end early."""
         claims = await self._early_claims()
         for charge in inline_charges([*self._costs, *claims]) if claims else ():
-            self._require(charge, await self._send(charge, charge.peek()))
+            answer = await self._send(charge, charge.peek())
+            if not answer and any(document.lockout for document in charge.documents):
+                # A peek starts no block.
+                answer = await self._send(charge, charge.spend(is_debt=False))
+            self._require(charge, answer)
 
     async def _charge_early(self, response: Optional[Callable[[], object]] = None) -> None:
         """Charges a request that has ended early. Its work is done, so an empty bucket goes into debt."""

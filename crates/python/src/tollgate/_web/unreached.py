@@ -42,6 +42,7 @@ def _token_bucket(limit: LimitDocument) -> LimitDocument:
         per=f"{round(period(limit) * 1000)}ms",
         burst_limit=Refill.of(limit).capacity,
         max_debt=limit.max_debt,
+        lockout=limit.lockout,
         shadow=limit.shadow,
         on_unavailable=limit.on_unavailable,
     )
