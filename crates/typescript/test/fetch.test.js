@@ -34,6 +34,22 @@ test("each user has a limit, and responses carry the node's headers", async (t) 
   }
 });
 
+test("a lockout blocks a user from the first denial until a reset", async (t) => {
+  const limit = { rate: 1, per: "1h", by: ["user"], lockout: ["5h", "1d"] };
+  const url = await hono(t, [limiter("login", { limit })]);
+  const hours = async () => Math.round(Number((await visit(url)).headers.get("retry-after")) / 3600);
+  const ann = { endpoint: "login", labels: { user: "ann" }, limit };
+
+  assert.equal(await hours(), 0);
+  const { allowed, limits, retry_after_ms: waitMs } = await node.client.peek(ann);
+  assert.deepEqual([allowed, limits[0].used, waitMs < 2 * 3_600_000], [false, 1, true]);
+  assert.deepEqual(await inTurn(Array(2), hours), [5, 5]);
+  assert.equal((await visit(`${url}/?user=ben`)).status, 200);
+
+  await node.client.reset(ann);
+  assert.deepEqual(await inTurn(Array(2), hours), [0, 5]);
+});
+
 test("configured limits apply, and a request that matches none is reported", async (t) => {
   const body = JSON.stringify({ match: { endpoint: "search" }, rate: 1, per: "1d" });
   assert.equal((await fetch(`${node.url}/v1/limits/search`, { method: "PUT", body })).status, 201);

@@ -57,7 +57,7 @@ test("its types fit the libraries' in ESM and CommonJS", async () => {
     new RateLimiterUnion(new RateLimiterTollgate({ keyPrefix: "a", points: 1, duration: 1, fallback: "allow" }));
     middleware({ endpoint: "a", identify: (request) => ({ user: request.headers.get("user") }) })(new Request(""), () => new Response());
     middleware({ endpoint: "a", identify: (_request, user: string) => ({ user }) })(new Request(""), () => new Response(), "ann");
-    export const decision: Promise<Decision> = client.acquire({ endpoint: "a", limit: { rate: 1, per: "1s" } });
+    export const decision: Promise<Decision> = client.acquire({ endpoint: "a", limit: { rate: 1, per: "1s", lockout: ["1m"] } });
     export const detail = (error: unknown) =>
       error instanceof RejectedError ? error.problem.detail : error instanceof UnavailableError && error.maybeCharged;
     // @ts-expect-error
