@@ -60,7 +60,6 @@ mod clock;
 mod costs;
 mod counter;
 mod decision;
-mod entitlement;
 mod gcra;
 mod inline_key;
 mod key;
@@ -90,7 +89,6 @@ pub use clock::{ArrivalWitness, ClockReading, ShardClock, Stamp};
 pub use costs::{Costs, Unit, UnitCost};
 pub use counter::Expiry;
 pub use decision::{AcquireInput, Charge, Decision, Refusal};
-pub use entitlement::{Entitlement, RateBy};
 pub use gcra::Pace;
 pub use key::{BucketId, Key, LimitId, MAX_SHARDS, ShardId};
 pub use labels::{Grouping, Network, Pattern, Patterns, Selector, endpoint_of_route, flatten_parameters};
@@ -98,7 +96,10 @@ pub use leader::{
     AcquireOrigin, Budget, Correction, CounterRefusal, CrashTerms, Credit, DecisionMode, GroupLoad, Leader,
     LeaderOptions, ToppedUp,
 };
-pub use limit::{Algorithm, BUDGET_UNITS, COST_UNIT, Consistency, Limit, LimitName, OnUnavailable, Origin, Scope};
+pub use limit::{
+    Algorithm, BUDGET_UNITS, COST_UNIT, Consistency, Entitlement, Limit, LimitName, OnUnavailable, Origin, RateBy,
+    Scope,
+};
 pub use limit_error::LimitError;
 pub use limits::{Limits, MAX_LIMITS, Matched, Selected};
 pub use lockout::Lockout;

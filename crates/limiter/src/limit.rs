@@ -1,5 +1,6 @@
 //! The definition of a limit: the requests that it matches, its bucket keys and its algorithm.
 
+mod entitlement;
 mod origin;
 mod stored;
 
@@ -10,10 +11,9 @@ use std::sync::Arc;
 use jiff::tz::TimeZone;
 use serde::{Deserialize, Serialize};
 
+pub use self::entitlement::{Entitlement, RateBy};
 pub use self::origin::Origin;
-use crate::{
-    BucketStatus, Calendar, ClientSlices, Expiry, LimitError, Lockout, Pace, Quota, RateBy, Selector, Unit, Zone,
-};
+use crate::{BucketStatus, Calendar, ClientSlices, Expiry, LimitError, Lockout, Pace, Quota, Selector, Unit, Zone};
 
 /// The name of a limit: 1–64 characters from `[A-Za-z0-9_.-]`, which are safe in a URL path, a header and a metric.
 #[derive(Clone, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]

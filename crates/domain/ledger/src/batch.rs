@@ -19,9 +19,6 @@ pub(crate) const MAX_BATCH_PINS: usize = 64;
 const MAX_USAGE_ROWS: usize = 1_000;
 const MAX_USAGE_BYTES: usize = 256 << 10;
 
-/// Expired records that a batch removes from each table. A batch cannot add more than this.
-pub(crate) const MAX_EXPIRED: usize = 256;
-
 const VERSION: Table<(), u64> = Table::new(64);
 
 /// The last sequence number of each writer. A process has one for spend and one for usage.

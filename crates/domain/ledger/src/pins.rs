@@ -3,9 +3,9 @@
 use serde::{Deserialize, Serialize};
 use tollgate_kv::{Read, Store, StoreError};
 
-use crate::batch::MAX_EXPIRED;
 use crate::days;
 use crate::recent_table::RecentTable;
+use crate::rows::MAX_EXPIRED;
 
 /// OpenAI stores responses for 30 days.
 const RETAINED_DAYS: u64 = 30;

@@ -4,10 +4,12 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tollgate_kv::{Key, Store, StoreError, Table};
 
-use crate::batch::MAX_EXPIRED;
 use crate::days;
 use crate::folding::{LEVELS, Level, Tenant, tenant_of};
 use crate::spend::{SpendAmount, SpendKey};
+
+/// Expired records that a batch removes from each table. A batch cannot add more than this.
+pub(crate) const MAX_EXPIRED: usize = 256;
 
 pub(crate) const ROWS: Table<SpendKey, SpendAmount> = Table::new(67);
 

@@ -7,8 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use tollgate_kv::{Store, StoreError, Table};
 
-use crate::batch::MAX_EXPIRED;
-use crate::rows::remove_while;
+use crate::rows::{MAX_EXPIRED, remove_while};
 use crate::usage::{Subject, UsageAmount, UsageKey};
 
 /// Further keys of a limit in one period are summed under [`Subject::other`]. It is part of the stored format.
