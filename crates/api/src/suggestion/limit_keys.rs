@@ -148,7 +148,7 @@ pub(super) const KEYS: Table = &[
         "block_duration ban_time ban_duration cooldown penalty",
         "use `lockout` to block a key after a denial, such as `lockout: [15m, 1h]`",
     ),
-    ("plans rates quotas tiers", "use `rate_by`, such as `rate_by: {label: plan, values: {pro: 100000}}`"),
+    ("plans quotas tiers", "use `rate_by`, such as `rate_by: {label: plan, values: {pro: 100000}}`"),
     (
         "billing_day reset_day start_day",
         "use `anchor` with the label that holds the day, such as `anchor: billing_day`",

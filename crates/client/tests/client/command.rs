@@ -328,11 +328,11 @@ async fn a_bucket_is_shown_as_a_row() {
         "GET /v1/buckets/search?prefix=shop&user=42",
         answer(
             200,
-            &json!({"name":"search","prefix":"shop","labels":{"user":"42"},"limit":10,"remaining":4,
+            &json!({"name":"search","prefix":"shop","labels":{"user":"42"},"limit":10,"used":6,"remaining":4,
                 "retry_after_ms":0,"reset_after_ms":3661000}),
         ),
-        "LIMIT   PREFIX  LABELS   LEFT  RETRY  RESET\n\
-         search  shop    user=42  4/10  -      1h 2m\n",
+        "LIMIT   PREFIX  LABELS   LEFT  RETRY  RESET  USED\n\
+         search  shop    user=42  4/10  -      1h 2m  6\n",
         Verdict::Yes,
     )
     .await;
