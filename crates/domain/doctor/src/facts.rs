@@ -78,7 +78,7 @@ pub struct LimitFacts {
 pub enum LimitSymptom {
     /// It matches no recent request, but very similar ones occur.
     Unmatched(ReviewFinding),
-    /// No matching request has a label of `by`.
+    /// No matching request has a label of `by`, `rate_by` or `anchor`.
     MissingKey(ReviewFinding),
     /// A part of the definition has no effect, or not the one that it looks like.
     Definition(ReviewFinding),

@@ -25,7 +25,7 @@ pub(crate) fn check(LimitFacts { checked, traffic, symptoms, used }: &LimitFacts
                 finding,
                 "Correct the limit or its callers. `tollgate peek --explain` shows why a request does not match.",
             ),
-            LimitSymptom::MissingKey(finding) => ("", finding, "Correct `by`, or make the callers send the label."),
+            LimitSymptom::MissingKey(finding) => ("", finding, "Correct the label, or make the callers send it."),
             LimitSymptom::Definition(finding) => {
                 ("", finding, "Edit the limit in its file, or with `tollgate limits put`.")
             }

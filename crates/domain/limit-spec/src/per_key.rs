@@ -25,6 +25,12 @@ pub(crate) fn check_combination(document: &LimitDocument, algorithm: Algorithm) 
             "needs a calendar month, such as `algorithm: fixed_window, rate: 1000/month, calendar: utc`",
         ));
     }
+    if document.anchor.as_ref().is_some_and(|anchor| anchor.parse::<u64>().is_ok()) {
+        return Err(FieldError::new(
+            "anchor",
+            "must name the label that holds each caller's day, such as `billing_day`",
+        ));
+    }
 
     let labels =
         [("rate_by.label", document.rate_by.as_ref().map(|by| &by.label)), ("anchor", document.anchor.as_ref())];
@@ -181,6 +187,7 @@ mod tests {
             ("rate: 5/min, rate_by: {label: plan, values: {pro: 9007199254740993}}".to_owned(), "rate_by.values.pro"),
             ("rate: 1000/month, anchor: day".to_owned(), "anchor"),
             ("algorithm: fixed_window, rate: 9/day, calendar: utc, anchor: day".to_owned(), "anchor"),
+            (format!("{MONTH}, anchor: '15'"), "anchor"),
             (format!("{MONTH}, anchor: day, max_loss: 1"), "max_loss"),
             (format!("{MONTH}, anchor: day, consistency: eventual"), "anchor"),
             ("rate: 5/min, lockout: 31d".to_owned(), "lockout"),

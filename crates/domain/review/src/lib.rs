@@ -39,7 +39,7 @@ pub struct Review {
     pub matched: u64,
     /// Why similar requests do not match. `None` if the limit matches a request, or if no request is similar.
     pub near_miss: Option<NearMiss>,
-    /// A finding for each `by` label that all matching requests lack.
+    /// A finding for each label of `by`, `rate_by` or `anchor` that all matching requests lack.
     pub missing_keys: Vec<ReviewFinding>,
     /// A near miss for each exception that exempts no request, while the limit applies to similar ones.
     pub missed_exceptions: Vec<NearMiss>,

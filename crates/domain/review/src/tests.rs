@@ -237,6 +237,8 @@ fn a_key_label_that_all_matching_requests_lack_is_reported() {
         ("by: [path]", "a", Some(r#"did you mean "endpoint"?"#)),
         ("by: [ip/24, user]", "a user=ann", Some(r#""ip", so they share a bucket; requests have "endpoint", "user""#)),
         ("by: [user], match: {endpoint: a}", "a | b user=ann", Some(r#"the label "user""#)),
+        ("rate_by: {label: plna}", "a plan=pro", Some(r#"so they all get `rate`; did you mean "plan"?"#)),
+        ("rate_by: {label: plan}", "a | a plan=pro", None),
         ("by: [user]", "a | a | a user=ann", None),
         ("by: [user], rate: 0", "a", None),
         ("by: [user], match: {endpoint: b}", "a", None),

@@ -1,6 +1,6 @@
-//! Counts the requests that limits apply to, and finds the `by` labels that all of them lack.
+//! Counts the requests that limits apply to, and finds the labels of `by`, `rate_by` and `anchor` that all of them lack.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use tollgate_api::ReviewFinding;
 use tollgate_limiter::{Limit, Limits};
@@ -12,8 +12,8 @@ use crate::traffic::{ObservedRequest, Traffic};
 /// The requests of one limit so far.
 struct Usage<'a> {
     matched: u64,
-    /// The `by` labels that no request had.
-    missing: BTreeSet<&'a str>,
+    /// The labels that no request had, each with its field and the consequence.
+    missing: BTreeMap<&'a str, (&'static str, &'static str)>,
     /// The most frequent request.
     example: Option<&'a ObservedRequest<'a>>,
 }
@@ -42,7 +42,7 @@ pub(crate) fn count(
         request.select(&relevant, |selected| {
             if let Some(usage) = usages.get_mut(selected.limit().name.as_str()) {
                 usage.matched += count;
-                usage.missing.retain(|label| request.label(label).is_none());
+                usage.missing.retain(|label, _| request.label(label).is_none());
                 usage.example.get_or_insert(request);
             }
         });
@@ -52,16 +52,20 @@ pub(crate) fn count(
 
 impl<'a> Usage<'a> {
     fn new(limit: &'a Limit) -> Self {
+        let rate = limit.rate_by.iter().map(|by| (by.label.as_str(), ("rate_by.label", "they all get `rate`")));
+        let day = limit.anchor.iter().map(|label| (label.as_str(), ("anchor", "their months start on the first")));
+        let keys = limit.groupings().map(|by| (by.label, ("by", "they share a bucket")));
+
         // A ban denies a request regardless of its bucket.
-        let missing = limit.groupings().map(|by| by.label).filter(|_| !limit.is_ban).collect();
+        let missing = rate.chain(day).chain(keys).filter(|_| !limit.is_ban).collect();
         Self { matched: 0, missing, example: None }
     }
 
     fn review(&self) -> Review {
-        let describe = |label: &&str| {
+        let describe = |(label, (field, consequence)): (&&str, &(&str, &str))| {
             let (name, hint) = (quoted(label), label_names::hint(label, self.example?));
-            let problem = format!("no matching request has the label {name}, so they share a bucket; {hint}");
-            Some(ReviewFinding { field: "by".to_owned(), problem })
+            let problem = format!("no matching request has the label {name}, so {consequence}; {hint}");
+            Some(ReviewFinding { field: (*field).to_owned(), problem })
         };
         Review {
             matched: self.matched,
