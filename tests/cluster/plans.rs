@@ -66,7 +66,7 @@ async fn a_customer_keeps_one_bucket_through_plans_credits_and_months() {
     assert!(run(&url, grant, 0).starts_with("this ID has already granted"));
     assert!(run(&url, &grant.replace(" 4 ", " 5 "), 2).contains("already granted 4 units"));
     assert!(run(&url, "buckets grant monthly 4 --id INV-2", 2).contains("--label customer=VALUE"));
-    assert_eq!(drain(&cluster, &call("pro", "27")).await.0, 4);
+    assert_eq!(drain(&cluster, &call("pro", "26")).await.0, 4);
     assert_eq!(cluster.get(1, "/v1/audit").await.body.to_string().matches("credits_granted").count(), 1);
 
     // The new day would start a month on 27 March, less than a month after this one.
@@ -77,7 +77,9 @@ async fn a_customer_keeps_one_bucket_through_plans_credits_and_months() {
     assert_eq!((admitted, wait_ms.div_ceil(24 * HOUR_MS)), (8, 58));
     assert!(run(&url, "buckets adjust monthly -3 --label customer=bob", 0).starts_with("freed only 0 of 3"));
     run(&url, "buckets grant monthly 500 --label customer=bob --id INV-3", 0);
-    run(&url, "buckets set monthly 300 --label customer=bob", 0);
+    assert!(run(&url, "buckets set monthly 300 --label customer=bob", 2).contains("--label billing_day=DAY"));
+    run(&url, "buckets set monthly 300 --label customer=bob --label billing_day=15", 0);
+    run(&url, "buckets adjust monthly 5 --label customer=bob", 0);
 }
 
 #[tokio::test]
@@ -118,6 +120,7 @@ async fn a_batch_gets_what_is_left_before_it_is_blocked() {
     cluster.post(1, "/v1/acquire", json!({"endpoint": "api", "cost": 3})).await;
     let batch = cluster.post(1, "/v1/acquire_batch", json!({"endpoint": "api", "count": 9})).await.body;
     assert_eq!(batch["granted"], 7, "{batch}");
+    assert!(run(&cluster.urls()[0], "buckets adjust imports -4", 0).contains("`lockout` has blocked this key"));
 }
 
 #[tokio::test]

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use reqwest::Method;
 use serde_json::{Value, json};
 use tollgate_test_support::binary::run;
 use tollgate_test_support::capture::Capture;
@@ -20,7 +21,7 @@ fn call(customer: &str, cost: u64) -> Value {
 
 /// Returns the cells of the export, without its header and dates.
 fn export(url: &str, options: &str) -> Vec<String> {
-    let csv = run(url, &format!("usage monthly --since 7d --csv {options}"), 0);
+    let csv = run(url, format!("usage monthly --since 7d --csv {options}").trim_end(), 0);
     csv.lines().skip(1).map(|line| line.rsplitn(3, ',').last().unwrap().to_owned()).collect()
 }
 
@@ -103,6 +104,39 @@ async fn a_shadow_limit_records_what_exceeds_its_quota() {
 }
 
 #[tokio::test]
+async fn a_shadow_limit_warns_of_a_request_that_passes_beyond_it() {
+    let capture = Capture::start().await;
+    let webhook = format!("http://127.0.0.1:{}/n1/webhook", capture.port);
+    let places = patient_places(1).into_iter().map(|it| it.with("TOLLGATE_ALERTS__RECEIVERS__WEBHOOK__URL", &webhook));
+    let cluster = Cluster::of(&Vec::from_iter(places)).await;
+    cluster.put_limit(1, "monthly", monthly(&json!({"shadow": true, "warn_at": 100}))).await;
+    for _ in 0..2 {
+        cluster.post(1, "/v1/acquire", call("ann", 6)).await;
+    }
+    let has_warned = async || capture.seen_by("webhook").iter().any(|seen| seen.body["quota_warning"]["used"] == 12);
+    until("the warning has arrived", Duration::from_secs(90), has_warned).await;
+}
+
+#[tokio::test]
+async fn usage_keeps_its_labels_unit_and_time_zone_through_edits() {
+    let cluster = Cluster::of(&patient_places(1)).await;
+    let url = cluster.urls().remove(0);
+    let request = json!({"endpoint": "api", "labels": {"customer": "ann", "plan": "free"}, "costs": {"tokens": 5}});
+    let kolkata = json!({"algorithm": "fixed_window", "rate": "10/month", "calendar": "Asia/Kolkata"});
+    for edit in [kolkata, json!({"unit": "tokens"}), json!({"by": "plan"})] {
+        cluster.call(1, Method::DELETE, "/v1/limits/monthly", Value::Null).await;
+        cluster.put_limit(1, "monthly", monthly(&edit)).await;
+        assert_eq!(cluster.post(1, "/v1/acquire", request.clone()).await.status, 200);
+    }
+
+    let rows =
+        [",app (unit=tokens) (customer=ann),5,0,0", ",app (zone=Asia/Kolkata) (customer=ann),1,0,0", "free,app,1,0,0"];
+    let tomorrow = format!("--until {}", jiff::Timestamp::now() + Duration::from_secs(86_400));
+    until("all usage is reported", READY, async || export(&url, &tomorrow) == rows).await;
+    assert!(run(&url, &format!("usage monthly --by hour --since yesterday {tomorrow}"), 0).contains(":00:00+05:30"));
+}
+
+#[tokio::test]
 async fn a_customer_reads_only_its_own_usage_and_bad_queries_name_their_cause() {
     let cluster = Cluster::of(&patient_places(1)).await;
     let url = cluster.urls().remove(0);
@@ -175,6 +209,7 @@ async fn pruning_leaves_the_limits_of_keys_and_of_a_nodes_file() {
     assert!(
         run(&format!("limits put {} --prune", file("one.yaml", "{name: a, rate: 1/s}")), 2).contains("needs the list")
     );
+    assert!(run(&format!("limits put {} --prune", file("none.yaml", "rate_limits: {}")), 2).contains("pass --force"));
     let renamed = file("renamed.yaml", "limits: [{name: renamed, rate: 5/day}]");
     assert!(run(&format!("limits put {renamed} --prune"), 2).contains("pass --force"));
     assert_eq!(run("limits --json", 0), before);

@@ -55,6 +55,7 @@ pub struct UsageAnswer {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct UsageRow {
     /// The key's value for each label. It is empty for requests without the label, and a hash for a secret.
+    /// Usage from before an edit has the labels of that time, and `(unit)` or `(zone)` if these were others.
     pub labels: BTreeMap<String, String>,
     /// The key's prefix. `(other)` stands for the keys beyond the ledger's bound.
     pub prefix: String,
@@ -68,4 +69,13 @@ pub struct UsageRow {
     pub denied: u64,
     /// The allowed units that exceeded the quota of a shadow limit.
     pub overage: u64,
+}
+
+impl UsageRow {
+    /// Returns the prefix, followed by the labels that are not among `columns`, as in `app (org=7)`.
+    pub fn prefix_cell(&self, columns: &[String]) -> String {
+        let others = self.labels.iter().filter(|(name, _)| !columns.contains(name));
+        let others = others.map(|(name, value)| format!(" ({}={value})", name.trim_matches(['(', ')'])));
+        self.prefix.clone() + &others.collect::<String>()
+    }
 }

@@ -218,7 +218,7 @@ fn warn_at<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Vec<u64>
 
 #[derive(Deserialize)]
 #[serde(transparent)]
-struct Percentage(#[serde(deserialize_with = "integer::whole")] u64);
+struct Percentages(#[serde(deserialize_with = "warn_at")] Option<Vec<u64>>);
 
 struct WarnAtVisitor;
 
@@ -238,8 +238,8 @@ impl<'de> Visitor<'de> for WarnAtVisitor {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, percentages: A) -> Result<Vec<u64>, A::Error> {
-        let percentages = Vec::<Percentage>::deserialize(SeqAccessDeserializer::new(percentages))?;
-        Ok(percentages.into_iter().map(|Percentage(percentage)| percentage).collect())
+        let percentages = Vec::<Percentages>::deserialize(SeqAccessDeserializer::new(percentages))?;
+        Ok(percentages.into_iter().filter_map(|Percentages(percentages)| percentages).flatten().collect())
     }
 }
 

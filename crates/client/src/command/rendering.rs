@@ -158,6 +158,7 @@ fn limits(arguments: &LimitsArguments, reply: &Reply, is_terminal: bool) -> Resu
 
 fn bucket(reply: &Reply, is_terminal: bool) -> Result<Rendered, Error> {
     let bucket: BucketAnswer = reply.answer()?;
+    let note = corrections::block_note(&bucket);
     let row = [
         bucket.name,
         bucket.prefix,
@@ -168,7 +169,7 @@ fn bucket(reply: &Reply, is_terminal: bool) -> Result<Rendered, Error> {
         bucket.used.to_string(),
     ];
     let header = ["LIMIT", "PREFIX", "LABELS", "LEFT", "RETRY", "RESET", "USED"];
-    Ok((table::render(header, [row], is_terminal), Verdict::Yes))
+    Ok((table::render(header, [row], is_terminal) + note, Verdict::Yes))
 }
 
 fn cluster(arguments: &ClusterArguments, reply: &Reply, is_terminal: bool) -> Result<Rendered, Error> {

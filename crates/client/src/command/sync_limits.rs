@@ -20,6 +20,9 @@ pub(super) async fn execute(arguments: &PutArguments, connection: &Connection) -
     }
 
     let entries = file.own_entries();
+    if prune && entries.is_empty() && !force {
+        return Err(file.failure("has no limits, so --prune would delete all; if you mean that, pass --force"));
+    }
     let request = SyncRequest { limits: entries.iter().map(|entry| entry.document.clone()).collect(), prune, dry_run };
     let call = Call { keeps_usage: !force, ..Call::sync_limits(&request, replace || file.is_list) };
     let reply = connection.client(DEADLINE)?.send(&call).await?;

@@ -98,11 +98,9 @@ fn table(answer: &UsageAnswer, period: Option<&str>, is_terminal: bool) -> Strin
     let numbers = ["ALLOWED", "DENIED", "OVERAGE"].into_iter().take(amounts).map(Column::Number);
     let columns = Vec::from_iter(titles.iter().map(|title| Column::Name(title)).chain(numbers));
     let cells = |row: &UsageRow| {
-        let values = labels
-            .iter()
-            .map(|name| row.labels.get(name))
-            .chain([Some(&row.prefix)])
-            .chain(row.period.iter().map(Some));
+        let prefix = row.prefix_cell(labels);
+        let values =
+            labels.iter().map(|name| row.labels.get(name)).chain([Some(&prefix)]).chain(row.period.iter().map(Some));
         let units = [row.allowed, row.denied, row.overage].into_iter().take(amounts).map(|units| units.to_string());
         Vec::from_iter(values.map(|value| or_nothing(printable(value.map_or("", |it| it)))).chain(units))
     };

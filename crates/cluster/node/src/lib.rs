@@ -41,7 +41,7 @@ pub use alerts::test_messages::AlreadyTested;
 pub use backup::attempts::BackupAttempt;
 pub use backup::stream::{BackupError, FullBackup};
 pub use jobs::client::{JobError, Jobs};
-pub use meter::{Meter, RecordedUnits, SettledUnits};
+pub use meter::{DEFAULT_USAGE_TERMS, Meter, RecordedUnits, SettledUnits, usage_terms};
 pub use node::author::{acting_for, configuration_author};
 pub use node::dispatcher::PeerService;
 pub use node::fixed_settings::FixedSettings;

@@ -19,8 +19,8 @@ use tollgate_router::request::Request;
 use tollgate_router::router::Router;
 use tollgate_router::verdict::{LimitVerdict, Verdict, VerdictView};
 
+pub use self::recorded::{DEFAULT_USAGE_TERMS, RecordedUnits, SettledUnits, usage_terms};
 use self::recorded::{Estimate, Room, usage_key};
-pub use self::recorded::{RecordedUnits, SettledUnits};
 use self::stripe::Stripe;
 use crate::alerts::budget_labels::labels_of;
 
@@ -148,9 +148,13 @@ impl Meter {
         // An estimate counts when it is settled, and a blocked key's status does not show its usage.
         let is_estimate = is_allowed && request.reserve.is_some();
         let is_unknown = decided.is_undecided || limit.is_ban || !decided.allowed && limit.lockout.is_some();
-        let used = status.limit.saturating_sub(status.remaining);
+        let cost = request.costs.of(&limit.unit);
+
+        // A shadow limit's status lacks the request that has passed beyond it.
+        let overage = cost.filter(|_| is_allowed && !decided.allowed).unwrap_or(0);
+        let used = status.limit.saturating_sub(status.remaining).saturating_add(overage);
         let percent = percent_of(used, status.limit, !decided.allowed);
-        if percent < *lowest || is_estimate || is_unknown || request.costs.of(&limit.unit) == Some(0) {
+        if percent < *lowest || is_estimate || is_unknown || cost == Some(0) {
             return;
         }
 
@@ -223,9 +227,14 @@ fn percent_of(used: u64, quota: u64, is_denied: bool) -> u8 {
 
 /// Describes a bucket, with all of its limit's percentages. Pass the result to [`with_usage`].
 fn crossing(Matched { bucket, limit, .. }: &Matched, labels: Labels, status: BucketStatus, at_ms: i64) -> Crossing {
-    let is_fixed = matches!(limit.algorithm, Algorithm::FixedWindow(..));
-    let window_ns = if is_fixed { status.reset_after_ns } else { limit.algorithm.window_ns() };
-    let (unit, until_ms) = (limit.unit.to_string(), at_ms.saturating_add(window_ns / 1_000_000));
+    let after = |duration_ns: i64| at_ms.saturating_add(duration_ns / 1_000_000);
+    let until_ms = match limit.algorithm {
+        // The status is some milliseconds old, and a calendar's window ends on a whole second.
+        Algorithm::FixedWindow(_, Some(_)) => after(status.reset_after_ns).saturating_add(500) / 1_000 * 1_000,
+        Algorithm::FixedWindow(_, None) => after(status.reset_after_ns),
+        _ => after(limit.algorithm.window_ns()),
+    };
+    let unit = limit.unit.to_string();
     let (used, quota) = (status.limit.saturating_sub(status.remaining), status.limit);
     Crossing {
         bucket: bucket.key.bits(),

@@ -8,11 +8,18 @@ use crate::OTHER;
 
 /// A key of a limit: a line `name=value` for each label in `by`, and then the prefix. No label has a line break.
 ///
-/// The prefix comes last, so that the subjects with the same labels are neighbours.
+/// The prefix comes last, so that the subjects with the same labels are neighbours. Before it come [`Subject::UNIT`] and
+/// [`Subject::ZONE`], so that usage keeps its meaning when its limit is edited.
 #[derive(Clone, Debug, Default, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
 pub struct Subject(pub(crate) String);
 
 impl Subject {
+    /// The label for a unit other than requests. No request has a label with parentheses.
+    pub const UNIT: &str = "(unit)";
+
+    /// The label for a time zone other than UTC.
+    pub const ZONE: &str = "(zone)";
+
     /// Joins labels and a prefix. With an empty prefix, it is the start of every subject that begins with these labels.
     pub fn new<'a>(labels: impl IntoIterator<Item = (&'a str, impl AsRef<str>)>, prefix: &str) -> Self {
         let mut text = String::new();

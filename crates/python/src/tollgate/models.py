@@ -3628,7 +3628,8 @@ class UsageRow:
     allowed: int
     #: The units of the requests that this limit denied.
     denied: int
-    #: The key's value for each label. It is empty for requests without the label, and a hash for a secret.
+    #: The key's value for each label. It is empty for requests without the label, and a hash for a secret. Usage from
+    #: before an edit has the labels of that time, and `(unit)` or `(zone)` if these were others.
     labels: dict[str, str]
     #: The allowed units that exceeded the quota of a shadow limit.
     overage: int

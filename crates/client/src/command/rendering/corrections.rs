@@ -35,8 +35,15 @@ pub(super) fn granted(reply: &Reply) -> Result<Rendered, Error> {
 }
 
 fn with_rest(effect: &str, bucket: Option<BucketAnswer>) -> Rendered {
-    let left = bucket.map(|bucket| format!("; {} of {} left", bucket.remaining, bucket.limit)).unwrap_or_default();
-    (format!("{effect}{left}\n"), Verdict::Yes)
+    let left =
+        |bucket: BucketAnswer| format!("; {} of {} left\n{}", bucket.remaining, bucket.limit, block_note(&bucket));
+    (effect.to_owned() + &bucket.map_or_else(|| "\n".to_owned(), left), Verdict::Yes)
+}
+
+/// Explains why a bucket has nothing left, although it has not used its capacity. A ban has no retry delay.
+pub(super) fn block_note(bucket: &BucketAnswer) -> &'static str {
+    let is_blocked = bucket.remaining == 0 && bucket.used < bucket.limit && bucket.retry_after_ms.is_some();
+    if is_blocked { "note: `lockout` has blocked this key; to lift that, run `tollgate buckets reset`\n" } else { "" }
 }
 
 pub(super) fn reconciled(reply: &Reply, is_dry_run: bool) -> Result<Rendered, Error> {

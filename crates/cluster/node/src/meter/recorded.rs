@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use jiff::civil::date;
 use serde::{Deserialize, Serialize};
 use tollgate_ledger::{Crossing, Subject, UsageAmount, UsageKey};
-use tollgate_limiter::{BucketId, Costs, Entitlement, Limit, Unit};
+use tollgate_limiter::{Algorithm, BucketId, Calendar, Costs, Entitlement, Limit, Unit};
 use tollgate_router::request::Request;
 
 use super::with_usage;
@@ -86,16 +86,30 @@ impl RecordedUnits {
     }
 }
 
+/// The unit and the time zone of a [`Subject`] that names none.
+pub const DEFAULT_USAGE_TERMS: [(&str, &str); 2] = [(Subject::UNIT, Unit::REQUESTS), (Subject::ZONE, "UTC")];
+
+/// Returns the unit and the time zone in which a limit records, like [`DEFAULT_USAGE_TERMS`].
+pub fn usage_terms(limit: &Limit) -> [(&'static str, &str); 2] {
+    let zone = match limit.algorithm {
+        Algorithm::FixedWindow(_, Some(Calendar { zone: Some(zone), .. })) => zone.name(),
+        _ => "UTC",
+    };
+    [(Subject::UNIT, limit.unit.as_str()), (Subject::ZONE, zone)]
+}
+
 pub(super) fn usage_key(limit: &Limit, request: &Request<'_>, now_ms: i64) -> UsageKey {
     let labels = limit.groupings().map(|by| {
         let value = by.value(|name| request.label(name)).unwrap_or_default();
         (by.label, shown_value(limit, by.label, &value).into_owned())
     });
+    let terms = usage_terms(limit).into_iter().zip(DEFAULT_USAGE_TERMS);
+    let terms = terms.filter(|(term, default)| term != default).map(|((name, value), _)| (name, value.to_owned()));
     let now = Timestamp::from_millisecond(now_ms).unwrap_or_default().to_zoned_datetime(limit.time_zone());
     let hour = now.start_of_day().map_or(0, |start| now.duration_since(&start).as_hours());
     UsageKey {
         limit: limit.name.to_string(),
-        subject: Subject::new(labels, request.prefix),
+        subject: Subject::new(labels.chain(terms), request.prefix),
         day: (now.date() - date(1970, 1, 1)).get_days(),
         hour: hour as u8,
     }

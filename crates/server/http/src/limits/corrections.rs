@@ -60,6 +60,17 @@ pub(crate) async fn correct(
             correction_of(&request, capacity.saturating_add(before.map_or(0, |bucket| bucket.credits)))?
         }
     };
+
+    // The first units start a month, which then keeps its end.
+    let has_day = limit.entitlement(|name| bucket.labels.get(name).map(String::as_str)).day.is_some();
+    if let Some(anchor) = limit.anchor.as_ref().filter(|_| !has_day)
+        && matches!(correction, Correction::Set(1..) | Correction::Add(1..))
+        && let Some(before) = read_changed(&api_service, &permissions, (&limit, bucket.clone()), &hidden).await
+        && before.used == 0
+    {
+        let detail = format!("this would start the bucket's month, so add its day as `--label {anchor}=DAY`");
+        return Err(bad_field(anchor, detail));
+    }
     let effect = api_service.node().correct_bucket((region.as_ref(), &bucket), correction, None).await;
     let effect = effect.map_err(|error| correction_problem(&error))?;
 
@@ -135,10 +146,10 @@ pub(crate) async fn grant_credits(
 
 fn top_up_of(CreditsRequest { units, id }: &CreditsRequest) -> Result<Correction, ProblemResponse> {
     if !(1..=MAX_UNITS).contains(units) {
-        return Err(bad_field("units", format!("must be from 1 to {MAX_UNITS}")));
+        return Err(bad_field("units", format!("a grant must have 1 to {MAX_UNITS} units")));
     }
     if !(1..=MAX_ID_BYTES).contains(&id.len()) {
-        return Err(bad_field("id", format!("must have 1 to {MAX_ID_BYTES} bytes")));
+        return Err(bad_field("id", format!("the ID must have 1 to {MAX_ID_BYTES} bytes")));
     }
 
     // The hash is stored, so it must be the same in every version.

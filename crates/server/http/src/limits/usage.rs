@@ -93,7 +93,7 @@ fn csv_rows(UsageAnswer { labels, since, until, .. }: &UsageAnswer, rows: &[Usag
         let missing = if row.prefix == FOLDED_LABEL { FOLDED_LABEL } else { "" };
         let mut cells =
             Vec::from_iter(labels.iter().map(|name| label_cell(row.labels.get(name).map_or(missing, |it| it))));
-        cells.extend([&row.prefix].into_iter().chain(&row.period).cloned());
+        cells.extend([row.prefix_cell(labels)].into_iter().chain(row.period.clone()));
         cells.extend([row.allowed, row.denied, row.overage].map(|units| units.to_string()));
         cells.extend([since, until].map(String::clone));
         csv_row(&cells)

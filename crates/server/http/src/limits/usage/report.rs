@@ -4,13 +4,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::http::StatusCode;
-use jiff::tz::TimeZone;
+use jiff::tz::{TimeZone, TimeZoneDatabase};
 use jiff::{SignedDuration, Timestamp};
 use tollgate_api::{FieldError, Problem, UsageAnswer, UsageRequest, UsageRow, validate_labels, validate_prefix};
 use tollgate_api_service::{AccessError, ApiService, Permissions, TOKEN_LABEL};
 use tollgate_limiter::{Limit, LimitName};
 use tollgate_llm_proxy::LlmProxy;
-use tollgate_node::{UsageAmount, UsageDetail, UsageQuery, UsageSlot, UsageSubject, shown_value};
+use tollgate_node::{
+    DEFAULT_USAGE_TERMS, FOLDED_LABEL, UsageAmount, UsageDetail, UsageQuery, UsageSlot, UsageSubject, shown_value,
+    usage_terms,
+};
 
 use crate::reports::{days, ledger_problem};
 use crate::respond::problem;
@@ -38,6 +41,8 @@ pub(super) struct Report {
     labels: BTreeMap<String, String>,
     /// If any are listed, a key must have one of them.
     prefixes: Vec<String>,
+    /// The keys of an earlier `by` may be those of other callers, so a bound token does not see them.
+    is_bound: bool,
     query: UsageQuery,
     is_complete: bool,
     /// The last key that was returned. Unlike the query's cursor, it is one that the caller may see.
@@ -106,6 +111,7 @@ impl Report {
             period,
             labels,
             prefixes,
+            is_bound: permissions.is_bound(),
             query,
             is_complete: false,
             last: None,
@@ -166,7 +172,12 @@ impl Report {
     }
 
     fn selects(&self, subject: &UsageSubject) -> bool {
+        let is_present = |name: &str| {
+            [UsageSubject::UNIT, UsageSubject::ZONE].contains(&name)
+                || self.limit.as_ref().is_some_and(|limit| limit.counts_by(name))
+        };
         (self.prefixes.is_empty() || self.prefixes.iter().any(|prefix| prefix == subject.prefix()))
+            && (!self.is_bound || subject.labels().all(|(name, _)| is_present(name)))
             && self.labels.iter().all(|(name, value)| subject.labels().any(|label| label == (name, value)))
     }
 
@@ -175,9 +186,15 @@ impl Report {
         subject: &UsageSubject,
         amounts: BTreeMap<UsageSlot, UsageAmount>,
     ) -> impl Iterator<Item = UsageRow> {
+        // A row names its unit and its time zone only where the limit now has others.
+        let mut labels = BTreeMap::from_iter(DEFAULT_USAGE_TERMS.into_iter().chain(subject.labels()));
+        let terms = self.limit.as_deref().map_or(DEFAULT_USAGE_TERMS, usage_terms);
+        labels.retain(|name, value| !terms.contains(&(*name, *value)) && subject.as_str() != FOLDED_LABEL);
+        let zone = labels.get(UsageSubject::ZONE).and_then(|name| TimeZoneDatabase::bundled().get(name).ok());
+
         let mut sums = Vec::<(_, UsageAmount)>::new();
         for (slot, amount) in amounts {
-            let period = self.period.map(|period| self.period_text(period, slot));
+            let period = self.period.map(|period| period_text(period, slot, zone.as_ref().unwrap_or(&self.zone)));
             match sums.last_mut() {
                 Some((last, sum)) if *last == period => *sum += amount,
                 _ => sums.push((period, amount)),
@@ -187,7 +204,7 @@ impl Report {
         // A refund is negative if a crash has lost its reservation.
         let units = |sum: i64| sum.max(0).cast_unsigned();
         sums.into_iter().filter(|(_, sum)| sum.allowed > 0 || sum.denied > 0).map(move |(period, sum)| UsageRow {
-            labels: subject.labels().map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
+            labels: labels.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect(),
             prefix: subject.prefix().to_owned(),
             period,
             allowed: units(sum.allowed),
@@ -195,16 +212,16 @@ impl Report {
             overage: units(sum.overage),
         })
     }
+}
 
-    fn period_text(&self, period: Period, (day, hour): UsageSlot) -> String {
-        let date = days::date_of(day);
-        match (period, date.to_zoned_datetime(self.zone.clone())) {
-            (Period::Month, _) => date.strftime("%Y-%m").to_string(),
-            (Period::Hour, Ok(start)) => {
-                start.saturating_add(SignedDuration::from_hours(hour.into())).strftime("%FT%T%:z").to_string()
-            }
-            (Period::Day | Period::Hour, _) => date.to_string(),
+fn period_text(period: Period, (day, hour): UsageSlot, zone: &TimeZone) -> String {
+    let date = days::date_of(day);
+    match (period, date.to_zoned_datetime(zone.clone())) {
+        (Period::Month, _) => date.strftime("%Y-%m").to_string(),
+        (Period::Hour, Ok(start)) => {
+            start.saturating_add(SignedDuration::from_hours(hour.into())).strftime("%FT%T%:z").to_string()
         }
+        (Period::Day | Period::Hour, _) => date.to_string(),
     }
 }
 
