@@ -32,7 +32,7 @@ async fn usage_survives_stops_and_crashes_and_each_warning_is_sent_once() {
     let places = patient_places(3).into_iter().map(|it| it.with("TOLLGATE_ALERTS__RECEIVERS__WEBHOOK__URL", &webhook));
     let mut cluster = Cluster::of(&Vec::from_iter(places)).await;
     let url = cluster.urls().remove(0);
-    cluster.put_limit(1, "monthly", monthly(&json!({"warn_at": [100, 80]}))).await;
+    cluster.put_limit(1, "monthly", monthly(&json!({"match": {"endpoint": "api"}, "warn_at": [100, 80]}))).await;
     cluster.exact().await;
 
     for node in (1..=3).cycle().take(12) {
