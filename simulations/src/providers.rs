@@ -221,6 +221,7 @@ impl Providers {
                 costs: costs(),
                 inline: &[],
                 keyed: &[],
+                alias: None,
                 tenant: None,
                 max_wait: Duration::ZERO,
                 reserve,

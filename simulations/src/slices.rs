@@ -174,6 +174,7 @@ async fn ask(node: &Node, requests: u64) -> (bool, Option<Grant<String>>) {
         costs: Costs::of_requests(1),
         inline: &[],
         keyed: &[],
+        alias: None,
         tenant: None,
         max_wait: Duration::ZERO,
         reserve: None,

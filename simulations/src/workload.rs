@@ -76,6 +76,7 @@ impl Acquire {
             costs,
             inline: limit.map_or(&[], std::slice::from_ref),
             keyed: &[],
+            alias: None,
             tenant: None,
             max_wait,
             reserve,

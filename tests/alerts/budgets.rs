@@ -21,7 +21,7 @@ async fn provider(url: &str) -> watch::Sender<()> {
         let mut gate = gate.clone();
         async move {
             while body["seed"] == 1 && gate.changed().await.is_ok() {}
-            Json(json!({"choices": [], "usage": {"prompt_tokens": 0, "completion_tokens": body["seed"]}}))
+            Json(json!({"choices": [{}], "usage": {"prompt_tokens": 0, "completion_tokens": body["seed"]}}))
         }
     };
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");

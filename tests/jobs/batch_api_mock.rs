@@ -263,17 +263,18 @@ impl Account {
                 let fate = match text.split(' ').next().unwrap_or_default() {
                     _ if batch.is_cancelled && index > 0 => "canceled",
                     "invalid" => "invalid",
-                    fate @ ("expired" | "overloaded") if self.failed.insert(text.to_owned()) => fate,
+                    fate @ ("expired" | "overloaded" | "broken") if self.failed.insert(text.to_owned()) => fate,
                     _ => "succeeded",
                 };
-                self.bill += if fate == "succeeded" { price(model) } else { 0 };
+                let has_run = matches!(fate, "succeeded" | "broken");
+                self.bill += if has_run { price(model) } else { 0 };
                 let text = if text.starts_with("huge") { &"x".repeat(65 << 20) } else { text };
                 let line = if batch.is_openai {
                     openai_line(id, fate, model, text)
                 } else {
                     anthropic_line(id, fate, model, text)
                 };
-                results[usize::from(fate != "succeeded")].push(line);
+                results[usize::from(!has_run)].push(line);
             }
             batch.results = Some(results);
         }
@@ -314,7 +315,11 @@ fn openai_line(id: &str, fate: &str, model: &str, text: &str) -> Value {
         "invalid" => (400, invalid("bad prompt")),
         "overloaded" => (500, json!({"error": {"type": "server_error", "message": "try again"}})),
         _ => {
-            let reason = if text.starts_with("endless") { "length" } else { "stop" };
+            let reason = match fate {
+                "broken" => "error",
+                _ if text.starts_with("endless") => "length",
+                _ => "stop",
+            };
             let choice = json!({"index": 0, "finish_reason": reason, "message": {"role": "assistant", "content": format!("re: {text}")}});
             let usage = json!({"prompt_tokens": 40, "completion_tokens": 20});
             (

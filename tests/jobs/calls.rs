@@ -22,7 +22,7 @@ fn script(provider: &str, _: &Value) -> Response {
         "balance" => error(402, "unknown_error", "Insufficient Balance"),
         "key" => error(401, "authentication_error", "invalid x-api-key"),
         "busy" => ([("retry-after", "7200")], error(429, "tokens", "Rate limit reached for m")).into_response(),
-        "silent" => status(200, json!({"choices": []})),
+        "silent" => status(200, json!({"choices": [{"finish_reason": "stop"}]})),
         _ => completion(50),
     }
 }

@@ -12,6 +12,7 @@ mod command_line;
 mod contract;
 mod crashes;
 mod echo;
+mod failed_responses;
 mod legacy;
 mod packages;
 mod parameters;

@@ -53,7 +53,12 @@ fn account(id: &str, body: &Value) -> Response {
 
 fn message(usage: &Value) -> Response {
     let content = json!([{"type": "text", "text": "{}"}]);
-    status(200, json!({"id": "m", "type": "message", "content": content, "stop_reason": "end_turn", "usage": usage}))
+    let mut message =
+        json!({"id": "m", "type": "message", "content": content, "stop_reason": "end_turn", "usage": usage});
+
+    // The mock does not see whether a call uses Anthropic's OpenAI-compatible API.
+    message["choices"] = json!([{"finish_reason": "stop"}]);
+    status(200, message)
 }
 
 /// A provider that is down, or that enforces some of its vendor's rules.

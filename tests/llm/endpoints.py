@@ -45,7 +45,7 @@ def main(url: str, token: str) -> None:
     ):
         assert [model.id for model in client.models.list()] == ["gpt-4o", "only-a"]
         assert client.models.retrieve("a/gpt-4o").owned_by == "a"
-        assert client.chat.completions.create(model="a/gpt-4o", messages=[]).choices == []
+        assert client.chat.completions.create(model="a/gpt-4o", messages=[]).choices[0].finish_reason == "stop"
         media(client)
         responses(client)
 

@@ -1,5 +1,6 @@
 //! Tests the LLM proxy on real nodes with the example provider, over plain HTTP and through the providers' Python SDKs.
 
+mod affinity;
 mod agent_failover;
 mod agents;
 mod billing;
@@ -8,6 +9,8 @@ mod budget_errors;
 mod budgets;
 mod clients;
 mod coverage;
+mod failed_responses;
+mod fallback_models;
 mod faults;
 mod frameworks;
 mod interruptions;
@@ -15,6 +18,7 @@ mod key_setup;
 mod keys;
 mod limits;
 mod llama_cpp;
+mod model_limits;
 mod omitted_model;
 mod packages;
 mod pricing;

@@ -88,7 +88,7 @@ async fn respond(
         ["responses" | "conversations", id] if method == Method::DELETE => records.stored.remove(id),
         ["responses", id, "cancel"] => records.stored.insert(id.to_owned(), object(id, "cancelled")),
         ["responses" | "conversations", id] => records.stored.get(id).cloned(),
-        _ => Some(json!({"data": [], "results": [], "choices": []})),
+        _ => Some(json!({"data": [], "results": [], "choices": [{"finish_reason": "stop"}]})),
     };
     let Some(found) = found else {
         return (StatusCode::NOT_FOUND, Json(json!({"error": {"message": "no such object"}}))).into_response();

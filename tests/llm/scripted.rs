@@ -147,7 +147,8 @@ pub(crate) fn status(status: u16, body: Value) -> Response {
 
 /// A completion of ten input tokens.
 pub(crate) fn completion(output: u64) -> Response {
-    status(200, json!({"choices": [], "usage": {"prompt_tokens": 10, "completion_tokens": output}}))
+    let choice = json!({"message": {"role": "assistant", "content": "Hi"}, "finish_reason": "stop"});
+    status(200, json!({"choices": [choice], "usage": {"prompt_tokens": 10, "completion_tokens": output}}))
 }
 
 /// A stream with a pause before each event.

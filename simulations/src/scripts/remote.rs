@@ -64,6 +64,7 @@ impl Remote {
                     costs,
                     inline: &[],
                     keyed: &[],
+                    alias: None,
                     tenant: None,
                     max_wait: Duration::ZERO,
                     reserve: None,

@@ -395,6 +395,7 @@ pub(super) fn request(endpoint: &'static str) -> Request<'static> {
         costs,
         inline: &[],
         keyed: &[],
+        alias: None,
         tenant: None,
         max_wait,
         reserve: None,

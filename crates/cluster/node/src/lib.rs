@@ -97,7 +97,7 @@ pub use tollgate_raft::{NodeId, SNAPSHOT_LOG_BYTES};
 pub use tollgate_router::direct::{Decisions, Deferred};
 pub use tollgate_router::outage::local_fallback::journal::Journal as FallbackJournal;
 pub use tollgate_router::request::KeyedBucket;
-pub use tollgate_router::request::{InlineLimit, Label, Request, ReserveOptions};
+pub use tollgate_router::request::{Alias, InlineLimit, Label, Request, ReserveOptions};
 pub use tollgate_router::reservation::Reservation;
 pub use tollgate_router::settlement::renewer::RenewError;
 pub use tollgate_router::settlement::settler::{SettleReservationError, Settled, Unrefunded};

@@ -181,7 +181,7 @@ impl Meter {
 
     fn labels_of(&self, Matched { bucket, limit, .. }: &Matched, request: &Request<'_>) -> Labels {
         let region = self.router.region().map_or("", Region::name);
-        labels_of(bucket.limit, limit, region, request.prefix, |name| request.label(name))
+        labels_of(bucket.limit, limit, region, request.prefix, request.labels_for(limit))
     }
 
     fn bucket_of(&self, request: &Request<'_>, limit: &Limit) -> Option<Matched> {

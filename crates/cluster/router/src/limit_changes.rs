@@ -115,6 +115,7 @@ mod tests {
             costs: Costs::of_requests(2),
             inline: &[],
             keyed: &[],
+            alias: None,
             tenant: None,
             max_wait: Duration::from_secs(1),
             reserve: None,

@@ -1,5 +1,6 @@
 //! Acquire requests, and their resolution to limits and buckets.
 
+mod alias;
 mod keyed_bucket;
 
 use std::borrow::Cow;
@@ -14,6 +15,7 @@ use tollgate_limiter::{
 };
 use tollgate_peers::span::nanos;
 
+pub use self::alias::Alias;
 pub use self::keyed_bucket::KeyedBucket;
 
 /// A label and its value.
@@ -28,6 +30,8 @@ pub struct Request<'a> {
     pub endpoint: &'a str,
     /// All other labels, by their names.
     pub labels: &'a [Label<'a>],
+    /// A second value of one label, for the configured limits.
+    pub alias: Option<Alias<'a>>,
     /// The cost in each unit that limits may count. A cost of 0 only reads the bucket's status.
     pub costs: Costs<'a>,
     /// Its inline limits, beside those of the cluster. No two may have the same bucket.
@@ -165,15 +169,27 @@ impl<'a> Request<'a> {
         }
 
         let only = self.reserve.and_then(|reserve| reserve.only);
+        let visit_selected = |resolved: Resolved<'b>| {
+            if only.is_none_or(|selects| selects(resolved.limit)) {
+                visit(resolved);
+            }
+        };
+        match self.alias {
+            Some(alias) => self.resolve_with(alias, limits, visit_selected),
+            None => self.resolve_configured(limits, visit_selected),
+        }
+        self.inline.iter().filter_map(|limit| self.match_inline(limit)).for_each(visit);
+    }
+
+    /// Visits the bucket of each configured limit that applies under its own labels.
+    #[inline]
+    fn resolve_configured<'b>(&'b self, limits: &'b Limits, mut visit: impl FnMut(Resolved<'b>)) {
         let label = |name: &str| self.label(name);
         limits.select(self.prefix, self.costs, label, |selected| {
             let (limit, cost) = (selected.limit(), selected.cost);
-            if only.is_none_or(|selects| selects(limit)) {
-                let (bucket, entitlement) = (limits.bucket(selected, self.prefix, label), limit.entitlement(label));
-                visit(Resolved { bucket, limit, cost, base: None, entitlement });
-            }
+            let (bucket, entitlement) = (limits.bucket(selected, self.prefix, label), limit.entitlement(label));
+            visit(Resolved { bucket, limit, cost, base: None, entitlement });
         });
-        self.inline.iter().filter_map(|limit| self.match_inline(limit)).for_each(visit);
     }
 
     /// The bucket of an inline limit: one for each prefix, endpoint, labels (or those that `by` names) and variant of the limit.

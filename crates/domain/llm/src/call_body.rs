@@ -10,7 +10,7 @@ use crate::body_fields::BodyFields;
 use crate::cost_fields::{CAPS, raw};
 use crate::form_data::{FormData, FormPart};
 use crate::text_length::{BYTES_FOR_ATTACHMENT, json_text_bytes, text_bytes};
-use crate::{CallBodyError, Operation};
+use crate::{CallBodyError, Operation, without_session};
 
 /// Maximum length of a model name, which must fit in labels and call records.
 const MAX_MODEL_BYTES: usize = 256;
@@ -169,6 +169,12 @@ impl CallBody {
         })
     }
 
+    /// Returns the key that requests with a common cached prompt share: `prompt_cache_key`, or Claude Code's session.
+    pub fn prompt_cache_key(&self) -> Option<String> {
+        let session = || self.user().filter(|user| without_session(user.clone()) != *user);
+        self.field::<String>("prompt_cache_key").filter(|key| !key.is_empty()).or_else(session)
+    }
+
     /// Returns whether the request asks for OpenAI's JSON mode, which has no schema.
     pub fn is_json_mode(&self) -> bool {
         self.field::<Value>("response_format").is_some_and(|format| format["type"] == "json_object")
@@ -242,6 +248,11 @@ impl CallBody {
     pub(crate) fn add(&mut self, name: &str, value: &RawValue) {
         self.text_bytes += json_text_bytes(value.get().as_bytes());
         self.fields.insert(name, value.to_owned());
+    }
+
+    /// Replaces a field with JSON of about the same text.
+    pub(crate) fn replace(&mut self, name: &str, value: Box<RawValue>) {
+        self.fields.insert(name, value);
     }
 
     /// Iterates over the text of all fields in name order.

@@ -6,7 +6,9 @@ use std::collections::BTreeSet;
 use bytes::{Bytes, BytesMut};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
+use serde_json::Value;
 
+use crate::failed_response::{Choice, error_of_choices, no_choices};
 use crate::text_length::strings;
 use crate::usage::PartialUsage;
 use crate::{Estimator, Operation, ProviderError, Usage};
@@ -85,6 +87,8 @@ pub struct EventMeter {
     is_usage_current: bool,
     phase: StreamPhase,
     error: Option<ProviderError>,
+    /// Whether an event has reported an error in a way that makes the SDKs raise it.
+    has_error_event: bool,
     /// Number of events with generated text, and the length of that text.
     text_events: u64,
     text_bytes: usize,
@@ -119,12 +123,6 @@ struct Event<'a> {
     choices: Option<Vec<Choice>>,
 }
 
-#[derive(Deserialize)]
-struct Choice {
-    index: Option<u64>,
-    finish_reason: Option<String>,
-}
-
 impl EventMeter {
     /// Creates a meter for a stream with `choices` choices. `hides_usage` drops the usage-only event, for clients that
     /// did not request it.
@@ -138,6 +136,7 @@ impl EventMeter {
             is_usage_current: false,
             phase: StreamPhase::Waiting,
             error: None,
+            has_error_event: false,
             text_events: 0,
             text_bytes: 0,
             has_item: false,
@@ -148,12 +147,18 @@ impl EventMeter {
     pub fn read(&mut self, raw: &[u8]) -> bool {
         // llama.cpp can send an error in a field of its own.
         if let Some(error) = raw.strip_prefix(b"error:") {
-            self.fail(error.trim_ascii());
+            self.read_error(error.trim_ascii());
         }
         let Some(data) = event_data(raw) else { return true };
         if *data == *b"[DONE]" {
+            let is_empty = self.operation.has_choices() && self.phase < StreamPhase::Generating;
+            if is_empty {
+                self.error = Some(no_choices());
+            }
             self.phase = StreamPhase::Closed;
-            return true;
+
+            // An SDK would not read the error event that follows.
+            return !is_empty;
         }
         let Ok(event) = serde_json::from_slice::<Event<'_>>(&data) else {
             self.count_text(&data);
@@ -163,14 +168,22 @@ impl EventMeter {
 
         let kind = event.r#type.as_deref().or(event.object.as_deref()).unwrap_or_default();
         if event.error.is_some() || matches!(kind, "error" | "response.failed") || raw.starts_with(b"event: error") {
-            self.fail(&data);
+            self.read_error(&data);
+        } else if let Some(error) = event.choices.as_deref().and_then(error_of_choices) {
+            self.fail(error);
         } else if self.operation != Operation::Responses || kind.ends_with(".delta") {
             // The other events of the Responses API repeat the text.
             self.count_text(&data);
         }
         self.has_item |=
             matches!(kind, "response.output_item.added" | "response.output_item.done" | "content_block_start");
-        let phase = self.phase_of(kind, event.choices.as_deref());
+        let phase = match self.phase_of(kind, event.choices.as_deref()) {
+            // A chat stream starts with a chunk that has only the role.
+            StreamPhase::Generating if self.phase < StreamPhase::Generating && is_role_alone(&data) => {
+                StreamPhase::Acknowledged
+            }
+            phase => phase,
+        };
         self.phase = self.phase.max(phase);
 
         // The first and last events can nest their usage in a field of the provider's choice.
@@ -183,12 +196,17 @@ impl EventMeter {
         !(self.hides_usage && is_usage_alone && self.error.is_none())
     }
 
-    fn fail(&mut self, data: &[u8]) {
+    fn read_error(&mut self, data: &[u8]) {
+        self.has_error_event = true;
+        self.fail(ProviderError::of_event(data));
+    }
+
+    fn fail(&mut self, error: ProviderError) {
         self.is_usage_current &= self.phase >= StreamPhase::Finished;
 
         // Of several error events, keep the first that has a message.
         if self.error.as_ref().is_none_or(|error| error.message.is_empty()) {
-            self.error = Some(ProviderError::of_event(data));
+            self.error = Some(error);
         }
         self.phase = StreamPhase::Closed;
     }
@@ -236,6 +254,11 @@ impl EventMeter {
         self.error.as_ref()
     }
 
+    /// Returns whether the provider sent its error as an error event. An SDK takes a failed choice for a success.
+    pub fn has_error_event(&self) -> bool {
+        self.has_error_event
+    }
+
     /// The usage that the provider has reported so far, if any.
     pub fn usage(&self) -> Option<Usage> {
         self.usage.complete()
@@ -264,8 +287,16 @@ pub fn usage_of_failure(body: &[u8]) -> Option<Usage> {
     usage.complete()
 }
 
+/// Returns whether a chat chunk announces the role, and has no other content.
+fn is_role_alone(data: &[u8]) -> bool {
+    let is_blank = |value: &Value| value.is_null() || value == "";
+    let chunk: Value = serde_json::from_slice(data).unwrap_or_default();
+    let delta = chunk["choices"][0]["delta"].as_object();
+    delta.is_some_and(|delta| delta.iter().all(|(name, value)| name == "role" || is_blank(value)))
+}
+
 /// Sums the lengths of the strings in [`OUTPUT_FIELDS`], at any depth.
-fn output_bytes(json: &[u8]) -> usize {
+pub(crate) fn output_bytes(json: &[u8]) -> usize {
     let (mut previous, mut previous_end, mut bytes) = (&json[..0], 0, 0);
     for string in strings(json) {
         if json[previous_end..string.start - 1].trim_ascii() == b":" && OUTPUT_FIELDS.contains(&previous) {
@@ -372,7 +403,7 @@ mod tests {
                 vec!["data: {\"choices\":[{\"index\":0,\"finish_reason\":\"stop\"".to_owned()],
                 false,
             ),
-            ("the end of all", 2, vec!["data: [DONE]\n\n".to_owned()], true),
+            ("the end of all", 2, vec![chunk(0, "null"), "data: [DONE]\n\n".to_owned()], true),
         ] {
             let mut meter = EventMeter::new(Operation::ChatCompletions, choices, false);
             events.iter().for_each(|event| assert!(meter.read(event.as_bytes())));

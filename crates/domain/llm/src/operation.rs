@@ -166,6 +166,11 @@ impl Operation {
         !self.cap_fields().is_empty()
     }
 
+    /// Returns whether a successful response has at least one entry in `choices`.
+    pub(crate) fn has_choices(self) -> bool {
+        matches!(self, Self::ChatCompletions | Self::Completions)
+    }
+
     /// The request fields that the operation's API defines to cap output tokens.
     pub(crate) fn cap_fields(self) -> &'static [&'static str] {
         match self {

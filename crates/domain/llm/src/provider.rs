@@ -11,7 +11,7 @@ use crate::{PriceOverride, WireForm};
 
 /// The label that holds a call's provider ID.
 pub const PROVIDER_LABEL: &str = "provider";
-/// The label that holds the model name that the client requested.
+/// The label that holds the provider's name for a call's model.
 pub const MODEL_LABEL: &str = "model";
 /// The label that holds a call's route.
 pub const ROUTE_LABEL: &str = "route";

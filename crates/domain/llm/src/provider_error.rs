@@ -37,6 +37,11 @@ impl ProviderError {
         Self::parse(None, data)
     }
 
+    /// Creates the error for a failure that the provider reports without an error object.
+    pub(crate) fn described(status: u16, message: String) -> Self {
+        Self { status, message, cause: None, param: None, retry_delay: None }
+    }
+
     fn parse(status: Option<u16>, body: &[u8]) -> Self {
         let document = document_of(body);
         let error = error_in(&document);
@@ -73,6 +78,11 @@ impl ProviderError {
     /// Returns whether the request exceeds the model's context window.
     pub fn exceeds_context(&self) -> bool {
         self.cause == Some(Cause::Context)
+    }
+
+    /// Returns whether the provider blames a request field, for no reason that is known to apply to other models too.
+    pub fn blames_field(&self) -> bool {
+        self.param.is_some() && self.cause.is_none()
     }
 
     /// Returns whether the provider rejected the top-level request field `name`.

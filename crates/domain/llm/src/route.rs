@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Jitter, Model, Provider};
+use crate::{CallBody, Jitter, Model, Provider};
 
 /// Order in which a route's providers are tried.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
@@ -120,42 +120,45 @@ impl Candidate {
     }
 }
 
-/// Sorts candidates into the order in which to try them. `chance` returns random numbers from 0 to 1, and `load` a
-/// provider's calls in flight.
+/// Sorts candidates into the order in which to try them for a request. `chance` returns random numbers from 0 to 1, and
+/// `load` a provider's calls in flight.
+///
+/// Ties are shuffled by weight (P. Efraimidis and P. Spirakis, Weighted Random Sampling with a Reservoir, 2006). For a
+/// request with a [prompt cache key](CallBody::prompt_cache_key), hashes replace the random numbers, which is weighted
+/// rendezvous hashing. All nodes then agree on the order, and a provider that leaves or joins moves no other's keys.
 pub fn order(
-    mut candidates: Vec<Candidate>,
+    candidates: Vec<Candidate>,
     strategy: Strategy,
+    body: &CallBody,
     mut chance: impl FnMut() -> f64,
     load: impl Fn(&str) -> u64,
 ) -> Vec<Candidate> {
-    let mut ordered = Vec::with_capacity(candidates.len());
-    let rank = |candidate: &Candidate| match strategy {
-        Strategy::Priority => u64::from(candidate.priority),
-        Strategy::Weighted => 0,
-        Strategy::LeastLoaded => load(&candidate.id),
-        Strategy::LowestCost => candidate.provider.spec(&candidate.model).price_rank(),
-    };
-    while let Some(first) = candidates.iter().map(&rank).min() {
-        let (tied, rest) = candidates.into_iter().partition(|candidate| rank(candidate) == first);
-        candidates = rest;
-        ordered.extend(shuffle(tied, &mut chance));
+    if candidates.len() < 2 {
+        return candidates;
     }
-    ordered
+    let key = body.prompt_cache_key().map(|key| blake3::hash(key.as_bytes()));
+    let ranked = |candidate: Candidate| {
+        let rank = match strategy {
+            Strategy::Priority => u64::from(candidate.priority),
+            Strategy::Weighted => 0,
+            Strategy::LeastLoaded => load(&candidate.id),
+            Strategy::LowestCost => candidate.provider.spec(&candidate.model).price_rank(),
+        };
+        let draw = key.map_or_else(&mut chance, |key| draw_for(key, &candidate.id));
+        let score = if candidate.weight == 0 { -1.0 } else { draw.powf(f64::from(candidate.weight).recip()) };
+        (rank, score, candidate)
+    };
+    let mut ranked: Vec<_> = candidates.into_iter().map(ranked).collect();
+    ranked.sort_by(|(rank, score, _), (other_rank, other_score, _)| {
+        rank.cmp(other_rank).then(other_score.total_cmp(score))
+    });
+    ranked.into_iter().map(|(.., candidate)| candidate).collect()
 }
 
-/// Weighted random shuffle.
-fn shuffle(mut tied: Vec<Candidate>, chance: &mut impl FnMut() -> f64) -> Vec<Candidate> {
-    let mut shuffled = Vec::with_capacity(tied.len());
-    while !tied.is_empty() {
-        let total: u64 = tied.iter().map(|candidate| u64::from(candidate.weight)).sum();
-        let mut point = chance().clamp(0.0, 1.0) * total as f64;
-        let drawn = tied.iter().position(|candidate| {
-            point -= f64::from(candidate.weight);
-            point < 0.0
-        });
-        shuffled.push(tied.remove(drawn.unwrap_or(0)));
-    }
-    shuffled
+/// Derives a number from 0 to 1. Nodes of different versions must agree on it.
+fn draw_for(key: blake3::Hash, provider: &str) -> f64 {
+    let hash = blake3::keyed_hash(key.as_bytes(), provider.as_bytes());
+    f64::from(u32::from_le_bytes(*hash.as_bytes().first_chunk().expect("a hash has 32 bytes"))) / f64::from(u32::MAX)
 }
 
 #[cfg(test)]
@@ -174,17 +177,36 @@ mod tests {
     fn each_strategy_has_its_order() {
         let all = || vec![candidate("a", 1, 1, None), candidate("b", 0, 1, Some(5)), candidate("c", 0, 3, Some(2))];
         let load = |id: &str| if id == "a" { 0 } else { 2 };
-        for (strategy, chance, expected) in [
-            (Strategy::Priority, 0.1, "bca"),
-            (Strategy::Priority, 0.9, "cba"),
-            (Strategy::Weighted, 0.1, "abc"),
-            (Strategy::Weighted, 0.9, "cba"),
-            (Strategy::LeastLoaded, 0.1, "abc"),
-            (Strategy::LowestCost, 0.1, "cba"),
+        let body = CallBody::parse(b"{}").expect("valid");
+        for (strategy, chances, expected) in [
+            (Strategy::Priority, [0.9, 0.8, 0.1], "bca"),
+            (Strategy::Priority, [0.9, 0.6, 0.5], "cba"),
+            (Strategy::Weighted, [0.9, 0.8, 0.1], "abc"),
+            (Strategy::Weighted, [0.1, 0.6, 0.5], "cba"),
+            (Strategy::LeastLoaded, [0.1, 0.8, 0.1], "abc"),
+            (Strategy::LowestCost, [0.9, 0.8, 0.1], "cba"),
         ] {
-            let ordered = order(all(), strategy, || chance, load);
+            let mut draws = chances.into_iter();
+            let ordered = order(all(), strategy, &body, || draws.next().expect("one for each"), load);
             let ids: String = ordered.iter().map(|candidate| candidate.id.as_str()).collect();
-            assert_eq!(ids, expected, "{strategy:?} at {chance}");
+            assert_eq!(ids, expected, "{strategy:?} at {chances:?}");
+        }
+    }
+
+    #[test]
+    fn cache_keys_follow_the_weights_and_stay_when_another_provider_leaves() {
+        let first = |key: u32, weights: &[(&str, u32)]| {
+            let body = CallBody::parse(format!(r#"{{"prompt_cache_key":"{key}"}}"#).as_bytes()).expect("valid");
+            let all = weights.iter().map(|(id, weight)| candidate(id, 0, *weight, None)).collect();
+            order(all, Strategy::Weighted, &body, || unreachable!("the key decides"), |_| 0).remove(0).id
+        };
+        let homes: Vec<_> = (0..2_000).map(|key| first(key, &[("a", 1), ("b", 3), ("c", 6), ("d", 0)])).collect();
+        for (id, expected) in [("a", 200), ("b", 600), ("c", 1_200), ("d", 0)] {
+            let count = homes.iter().filter(|home| *home == id).count();
+            assert!(count.abs_diff(expected) <= expected / 5, "{id} has {count} keys");
+        }
+        for (key, home) in (0..).zip(&homes).filter(|(_, home)| *home != "c") {
+            assert_eq!(first(key, &[("b", 3), ("a", 1)]), *home);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Finds the usage or the error in a provider's response.
+//! Finds the usage in a provider's response.
 
 mod counts;
 
@@ -121,7 +121,6 @@ impl PartialUsage {
 #[derive(Default, Deserialize)]
 #[serde(default, bound(deserialize = "'de: 'a"))]
 struct Envelope<'a> {
-    error: Option<IgnoredAny>,
     usage: Value,
     service_tier: Option<&'a RawValue>,
     /// Anthropic's first event.
@@ -183,38 +182,27 @@ fn parse_if_it_has(json: Option<&RawValue>, marker: &str) -> Option<Value> {
     memmem::find(json.as_bytes(), marker.as_bytes()).and_then(|_| serde_json::from_str(json).ok())
 }
 
-/// A defect in the body of a 2xx response.
+/// The body of a response is not a JSON object.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Fault {
-    /// The body is not a JSON object.
-    NotJson,
-    /// The body has an `error` field that is not null.
-    Error,
-}
+pub struct NotJson;
 
 /// Returns the usage in a non-streaming response, or `None` if it is missing or implausible.
 ///
 /// # Errors
-/// The body is not a successful response.
-pub fn usage_of_answer(answer: &[u8]) -> Result<Option<Usage>, Fault> {
-    #[derive(Deserialize)]
-    struct OnlyError {
-        error: Option<IgnoredAny>,
-    }
-
+/// The body is not a JSON object.
+pub fn usage_of_answer(answer: &[u8]) -> Result<Option<Usage>, NotJson> {
     // A response that was cut off inside a character still has valid usage.
     let answer = str::from_utf8(answer).map_or_else(|_| String::from_utf8_lossy(answer), Into::into);
 
     // Unreadable usage, such as a repeated field, must not discard a response that the provider has billed.
-    let without_usage = |OnlyError { error }| Envelope { error, ..Envelope::default() };
+    let without_usage = |IgnoredAny| Envelope::default();
     match serde_json::from_str(&answer).or_else(|_| serde_json::from_str(&answer).map(without_usage)) {
-        Ok(Envelope { error: Some(_), .. }) => Err(Fault::Error),
         Ok(envelope) if answer.trim_ascii_start().starts_with('{') => {
             let mut usage = PartialUsage::default();
             usage.read(&envelope);
             Ok(usage.complete())
         }
-        Ok(_) | Err(_) => Err(Fault::NotJson),
+        Ok(_) | Err(_) => Err(NotJson),
     }
 }
 

@@ -56,6 +56,7 @@ impl ApiService {
             costs: Costs::of_requests(1),
             inline,
             keyed: &[],
+            alias: None,
             tenant: None,
             max_wait: Duration::ZERO,
             reserve: None,

@@ -89,6 +89,7 @@ impl KeySpace {
             costs: Costs::new(None, &[]),
             inline: &[],
             keyed: buckets,
+            alias: None,
             tenant: self.tenant,
             max_wait: Duration::ZERO,
             reserve: None,

@@ -39,7 +39,7 @@ use tokio::time::Instant;
 use tollgate_api::{AcquireRequest, FieldError};
 use tollgate_limit_spec::DEFAULT_INLINE_LIMITS;
 use tollgate_limiter::{Costs, TenantId};
-use tollgate_node::{AcquireError, InlineLimit, Node, Request, ReserveOptions, Verdict};
+use tollgate_node::{AcquireError, Alias, InlineLimit, Node, Request, ReserveOptions, Verdict};
 use tollgate_telemetry::Telemetry;
 use tollgate_telemetry::analytics::Analytics;
 use tollgate_upstreams::Lanes;
@@ -229,12 +229,13 @@ impl ApiService {
         &self,
         tenant: Option<TenantId>,
         request: &AcquireRequest<'_>,
+        alias: Option<Alias<'_>>,
         reserve: Option<ReserveOptions>,
         will_retry: impl FnOnce(&Verdict) -> bool,
     ) -> Result<Verdict, NotDecided> {
         self.check(request.validate())?;
         debug_assert!(request.limit.is_none() && request.limits.is_empty(), "inline limits need a token");
-        let (request, started) = (to_decide(tenant, request, &[], reserve), Instant::now());
+        let (request, started) = (Request { alias, ..to_decide(tenant, request, &[], reserve) }, Instant::now());
         let decided = self.decide(&request).await;
         if decided.0.as_ref().is_ok_and(|verdict| !verdict.allowed && will_retry(verdict)) {
             return Ok(decided.0?);
@@ -301,6 +302,7 @@ pub fn to_decide<'a>(
         costs: costs_of(request),
         inline,
         keyed: &[],
+        alias: None,
         tenant,
         max_wait: Duration::from_millis(request.wait_ms),
         reserve,

@@ -90,6 +90,7 @@ impl ApiService {
             costs: Costs::of_requests(hits),
             inline: &inline,
             keyed: &[],
+            alias: None,
             tenant: None,
             max_wait: Duration::ZERO,
             reserve: None,

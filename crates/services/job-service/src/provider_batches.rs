@@ -17,9 +17,9 @@ use tollgate_jobs::{
     QueueSettings, Rejection, Usage,
 };
 use tollgate_llm::{RemoteBatch, RemoteState, SpendAmount};
-use tollgate_llm_proxy::{BatchClient, BatchOutcome, BatchRequest, CallError, ResultLines};
+use tollgate_llm_proxy::{BatchClient, BatchOutcome, BatchRequest, CallCost, CallError, ResultLines};
 
-use crate::call_results::Attempt;
+use crate::call_results::{Attempt, with_cost};
 use crate::calls::{MessageCalls, MessageRequest, progress_of};
 use crate::defaults::uses_batch_api;
 use crate::quote::anonymous_call;
@@ -244,10 +244,12 @@ impl Provider {
     fn result(&self, BatchOutcome { response, amount }: BatchOutcome) -> CallResult {
         let took_ms = (self.calls.clock.wall_ms() - self.batch.opened_unix_ms).max(0).cast_unsigned();
         let summary = CallSummary { took_ms, ..self.summary() };
-        let mut result = match response {
+        let result = match response {
             Ok(response) => ATTEMPT.answered(response, summary),
             Err(error) => ATTEMPT.failed(&error, summary, |_| None),
         };
+        let known_micros = amount.map_or(0, |amount| amount.cost_micros);
+        let mut result = with_cost(result, CallCost { known_micros, unknown_micros: 0 });
         if let CallResult::Succeeded(call, _) | CallResult::Failed { call, .. } = &mut result {
             let SpendAmount { input_tokens, output_tokens, cost_micros, cached_input_tokens, estimated_calls, .. } =
                 amount.unwrap_or_default();

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use tokio::time::{Instant, timeout_at};
 use tollgate_api::MAX_LABEL_VALUE_BYTES;
-use tollgate_llm::{Candidate, Failure, ProviderKind};
+use tollgate_llm::{Candidate, Failure, ProviderError, ProviderKind};
 use tollgate_upstreams::{CallReport, LaneName, PROVIDER_PREFIX, Tenant};
 
 use crate::added_cap::below_maximum;
@@ -18,7 +18,7 @@ use crate::client_response::ClientResponse;
 use crate::cost_limit::reserve_cost;
 use crate::exchange::Exchange;
 use crate::plan::Plan;
-use crate::prepared::Prepared;
+use crate::prepared::{Prepared, SAMPLING};
 use crate::rejection::Failed;
 
 /// Fields that Tollgate may add to a request, and that some servers reject.
@@ -27,14 +27,14 @@ const MAX_TOKENS: &str = "max_tokens";
 
 const REASONING_EFFORT: &str = "reasoning_effort";
 
-/// Settings that only some models take. A translated call, whose client did not choose the model, does without them.
-const TUNING: [&str; 4] = [REASONING_EFFORT, "thinking", "top_p", "temperature"];
+/// Settings that only some models take, besides [`SAMPLING`]. A model that the client did not choose does without them.
+const TUNING: [&str; 4] = [REASONING_EFFORT, "thinking", "reasoning", "verbosity"];
 
 /// A cap that Tollgate added is halved down to this while it exceeds the context window.
 const MIN_HALVED_CAP: u64 = 256;
 
 impl Caller {
-    /// Calls a provider. If it rejects a field that Tollgate added, repeats the request without it.
+    /// Calls a provider. If it rejects a field that Tollgate added or may omit, repeats the request without it.
     pub(crate) async fn attempt(
         self: &Arc<Self>,
         plan: &Plan<'_>,
@@ -81,15 +81,15 @@ impl Caller {
             }
 
             // The name of an Azure deployment does not show that its model takes tools only without reasoning.
-            let is_translated = prepared.operation != plan.call.operation;
             let asks_for_none = error.rejects_field(REASONING_EFFORT) && error.summary().contains("'none'");
-            if is_translated && asks_for_none && prepared.body.has_field("tools") && !is_reasoning_off {
+            if prepared.is_substitute && asks_for_none && prepared.body.has_field("tools") && !is_reasoning_off {
                 is_reasoning_off = true;
                 continue;
             }
 
             let is_rejected = |field: &&str| prepared.body.has_field(field) && error.rejects_field(field);
-            if let Some(field) = TUNING.into_iter().find(is_rejected).filter(|_| is_translated) {
+            if let Some(field) = TUNING.into_iter().chain(SAMPLING).find(is_rejected).filter(|_| prepared.is_substitute)
+            {
                 dropped.push(field);
                 continue;
             }
@@ -104,11 +104,12 @@ impl Caller {
                         && error.message.contains("max_completion_tokens"),
                 ),
             ];
-            let is_own = |field| !plan.body.has_field(field) || field == MAX_TOKENS && plan.call.is_single();
+            let is_own =
+                |field| !plan.body.has_field(field) || field == MAX_TOKENS && prepared.may_rename_cap(plan.call);
             let is_cause = |field| is_own(field) && error.rejects_field(field);
             let Some((field, _)) = optional.into_iter().find(|(field, is_optional)| *is_optional && is_cause(*field))
             else {
-                return Err(failed);
+                return Err(blame_substitute(failed, plan, &prepared));
             };
             rejected.push(field);
         }
@@ -216,4 +217,14 @@ impl Caller {
         let request = if is_internal { plan.call.body } else { &plan.id.to_le_bytes() };
         failed.failure == Failure::Passing && !self.failed_requests.insert(&[account.as_bytes(), request])
     }
+}
+
+/// Lets a call go on to the next provider if a model that it was not written for has rejected it as invalid.
+fn blame_substitute(failed: Failed, plan: &Plan<'_>, prepared: &Prepared<'_>) -> Failed {
+    // Other rejections by the route's first choice, such as those of a content filter, are final.
+    let may_be_valid = plan.is_fallback
+        || prepared.operation != plan.call.operation
+        || failed.provider_error().is_some_and(ProviderError::blames_field);
+    let is_unfit = failed.failure == Failure::Request && prepared.is_substitute && may_be_valid;
+    Failed { failure: if is_unfit { Failure::Unfit } else { failed.failure }, ..failed }
 }

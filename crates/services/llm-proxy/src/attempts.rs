@@ -30,7 +30,8 @@ impl Caller {
     ) -> Outcome {
         let (mut place, mut made, mut is_retryable) = (0, 0_u32, false);
         // Prefer a provider's response to a later limit denial, because the call was actually sent.
-        let mut answered = None;
+        // The failure of a batch message at a broken account only takes precedence over an unfit fallback.
+        let (mut answered, mut of_account) = (None, None);
         // The error of the skipped provider that becomes available first.
         let mut soonest: Option<CallError> = None;
         let first = candidates[0].id.clone();
@@ -48,13 +49,15 @@ impl Caller {
                 Err(failed) => failed,
             };
             let result = result.map(|response| (with_origin(response, &id, made), id));
-            let result = unless_unfit(result, failure, &first, || answered.take().or_else(|| soonest.take().map(Err)));
+            let earlier = || answered.take().or_else(|| soonest.take().map(Err)).or_else(|| of_account.take());
+            let result = unless_unfit(plan, result, failure, &first, earlier);
 
             // Account trouble pauses a batch, so another provider's failure takes precedence.
             let is_unpriced = matches!(result, Err(CallError::Unpriced { .. } | CallError::UnpricedMaxCost(..)));
             if plan.call.is_single() && (failure == Failure::Account || is_unpriced) {
                 candidates.remove(place);
                 if place < candidates.len() {
+                    of_account = Some(result);
                     continue;
                 }
                 return answered.or(soonest.map(Err)).unwrap_or(result);
@@ -78,8 +81,7 @@ impl Caller {
             }
             let has_next = !stays && place < candidates.len();
             is_retryable |= !is_denied && !is_final && matches!(failure, Failure::Passing | Failure::Limited);
-            let is_over = candidates.is_empty() || (!has_next && (is_denied || !is_retryable));
-            if is_over || (plan.call.is_single() && !has_next) {
+            if !has_next && (candidates.is_empty() || is_denied || !is_retryable || plan.call.is_single()) {
                 return if was_sent { result } else { answered.unwrap_or(result) };
             }
             if has_next {
@@ -120,7 +122,8 @@ impl Caller {
     ) -> (usize, Result<ClientResponse, Failed>) {
         // Do not wait for a limit if another provider may have capacity.
         let has_another = plan.on_limit == OnLimit::Fallback && place + 1 < candidates.len();
-        let plan = &Plan { limit_wait: if has_another { Duration::ZERO } else { plan.limit_wait }, ..*plan };
+        let limit_wait = if has_another { Duration::ZERO } else { plan.limit_wait };
+        let plan = &Plan { limit_wait, is_fallback: candidates[place].id != first, ..*plan };
         let (place, attempted) = match plan.hedge_after.filter(|_| number == 1) {
             Some(patience) => Box::pin(self.attempt_twice(plan, candidates, patience)).await,
             None => (place, self.attempt(plan, &candidates[place]).await),
@@ -153,13 +156,16 @@ impl Caller {
             return (0, first.await);
         }
         let other = usize::from(candidates.len() > 1);
-        let without_waiting = Plan { limit_wait: Duration::ZERO, ..*plan };
+        let without_waiting = Plan { limit_wait: Duration::ZERO, is_fallback: other > 0, ..*plan };
         let second = pin!(self.attempt(&without_waiting, &candidates[other]));
 
         // An invalid request fails at every provider.
         let may_help = |failed: &Failed| failed.failure != Failure::Request;
         match select(first, second).await {
-            Either::Left((Err(failed), second)) if may_help(&failed) => (other, second.await),
+            Either::Left((Err(failed), second)) if may_help(&failed) => match second.await {
+                Err(Failed { failure: Failure::Unfit, .. }) => (0, Err(failed)),
+                answered => (other, answered),
+            },
             Either::Right((Err(failed), first)) if may_help(&failed) => (0, first.await),
             Either::Left((answered, _)) => (0, answered),
             Either::Right((answered, _)) => (other, answered),
@@ -174,9 +180,17 @@ async fn has_time_after(pause: Duration, deadline: Instant) -> bool {
 }
 
 /// Prefers an `earlier` failure to that of a fallback that cannot serve the call, which would hide an outage. A full
-/// context is the exception, because a larger model or a shorter conversation can help.
-fn unless_unfit(result: Outcome, failure: Failure, first: &str, earlier: impl FnOnce() -> Option<Outcome>) -> Outcome {
-    let is_full = |response: &ClientResponse| response.error.as_ref().is_some_and(|error| error.exceeds_context());
+/// context is the exception for a live call, because a larger model or a shorter conversation can help.
+fn unless_unfit(
+    plan: &Plan<'_>,
+    result: Outcome,
+    failure: Failure,
+    first: &str,
+    earlier: impl FnOnce() -> Option<Outcome>,
+) -> Outcome {
+    let is_full = |response: &ClientResponse| {
+        !plan.call.is_single() && response.error.as_ref().is_some_and(|error| error.exceeds_context())
+    };
     let is_unfit =
         failure == Failure::Unfit && matches!(&result, Ok((response, id)) if id != first && !is_full(response));
     is_unfit.then(earlier).flatten().unwrap_or(result)

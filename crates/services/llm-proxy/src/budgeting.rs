@@ -92,6 +92,7 @@ impl Caller {
         ttl: Duration,
     ) -> Result<Option<Reserved>, Failed> {
         let request = to_decide(plan.call.tenant_id(), request, &[], Some(only_budgets(Some(ttl))));
+        let request = Request { alias: plan.alias(candidate), ..request };
         let budgets = budgets_of(self.api_service.node(), request, prepared);
         if budgets.is_empty() {
             return Ok(None);

@@ -35,23 +35,30 @@ impl Caller {
 
         // Check before reserving, because a cached or shared response costs no tokens.
         let join = |max_stale| self.join(plan, &candidates, (catalog.epochs(), settings), max_stale);
+        let served_by = |provider: &str| candidates.iter().find(|one| one.id == provider).unwrap_or(&candidates[0]);
         let (part, stale) = match join(self.max_stale()).await {
             // Another provider may have changed the mode, so the call's own must fail first.
-            Part::Responded(response, Origin::Stale) => (join(Duration::ZERO).await, Some(response)),
+            Part::Responded(response, Origin::Stale) => {
+                (join(Duration::ZERO).await, Some((served_by(&response.provider).clone(), response)))
+            }
             part => (part, None),
         };
         let lead = match part {
-            Part::Responded(response, origin) => return self.reuse(plan, &response, origin).await,
+            Part::Responded(response, origin) => {
+                return self.reuse(plan, served_by(&response.provider), &response, origin).await;
+            }
             Part::Follows(stream, provider) => {
-                return self.charge_reuse(plan, || stream.to_response(provider, form, trace.clone())).await;
+                return self
+                    .charge_reuse(plan, served_by(&provider), || stream.to_response(provider, form, trace.clone()))
+                    .await;
             }
             Part::Leads(lead) => Some(lead),
             Part::Alone => None,
         };
 
         let made = self.with_model_fallback(plan, candidates, (catalog, settings)).await;
-        if let Some(stale) = stale.filter(|_| is_outage(made.as_ref().map(|(response, _)| response))) {
-            return self.reuse(plan, &stale, Origin::Stale).await;
+        if let Some((candidate, stale)) = stale.filter(|_| is_outage(made.as_ref().map(|(response, _)| response))) {
+            return self.reuse(plan, &candidate, &stale, Origin::Stale).await;
         }
         let (response, provider) = made?;
 
@@ -135,6 +142,7 @@ impl Caller {
     async fn reuse(
         &self,
         plan: &Plan<'_>,
+        candidate: &Candidate,
         shared: &SharedResponse,
         origin: Origin,
     ) -> Result<ClientResponse, CallError> {
@@ -144,7 +152,7 @@ impl Caller {
             response.set_cost(0);
             response
         } else {
-            self.charge_reuse(plan, || shared.to_response(origin)).await?
+            self.charge_reuse(plan, candidate, || shared.to_response(origin)).await?
         };
         plan.trace.answered_by(origin.source(), &shared.provider, shared.usage());
         Ok(response)
@@ -154,11 +162,15 @@ impl Caller {
     async fn charge_reuse(
         &self,
         plan: &Plan<'_>,
+        candidate: &Candidate,
         response: impl FnOnce() -> ClientResponse,
     ) -> Result<ClientResponse, CallError> {
         let wait_ms = if plan.call.is_single() { plan.limit_wait_ms() } else { 0 };
-        let request = AcquireRequest { wait_ms, ..plan.request() };
-        let verdict = self.api_service.acquire_for(plan.call.tenant_id(), &request, None, |_| false).await?;
+        let request = AcquireRequest { wait_ms, ..plan.request(candidate) };
+        let verdict = self
+            .api_service
+            .acquire_for(plan.call.tenant_id(), &request, plan.alias(candidate), None, |_| false)
+            .await?;
         if !verdict.allowed {
             return Err(CallError::Denied(Box::new(verdict)));
         }

@@ -6,8 +6,8 @@ use std::time::Duration;
 use http::Method;
 use tokio::time::{Instant, timeout_at};
 use tollgate_llm::{
-    Candidate, ClientFormat, Failure, Fault, Operation, OutputMeasure, ProviderError, Usage, WireForm,
-    translate_response, unseen_output, usage_of_answer, usage_of_failure,
+    Candidate, ClientFormat, FailedResponse, Failure, NotJson, Operation, OutputMeasure, Usage, WireForm,
+    translate_response, unseen_output, usage_of_answer,
 };
 
 use crate::bill::{Bill, Spent};
@@ -202,22 +202,18 @@ impl Exchange {
         let partial = (self.measure == OutputMeasure::Tokenless).then(Usage::default);
         self.bill.spent = Spent::Unreported { partial, output, max_output };
         let mut client_response = ClientResponse::json(response.status().as_u16(), passed_back(response), body.clone());
-        match if has_type(response, "json") { usage_of_answer(&body) } else { Err(Fault::NotJson) } {
+        match if has_type(response, "json") { usage_of_answer(&body) } else { Err(NotJson) } {
             Ok(Some(usage)) if !self.measure.accepts(usage) => {}
             Ok(usage) => self.bill.spent = usage.map_or(self.bill.spent, Spent::Reported),
-            Err(Fault::NotJson) if !self.operation.returns_json() => {
-                client_response.content_type = media_type(response)
+            Err(NotJson) if !self.operation.returns_json() => client_response.content_type = media_type(response),
+            Err(NotJson) => return Err(self.unreadable(ReadError::NotJson)),
+        }
+        let failed = has_type(response, "json").then(|| FailedResponse::parse(self.operation, &body)).flatten();
+        if let Some(FailedResponse { error, has_output }) = failed {
+            if !has_output && !matches!(self.bill.spent, Spent::Reported(_)) {
+                self.bill.spent = Spent::Rejected;
             }
-            Err(Fault::NotJson) => return Err(self.unreadable(ReadError::NotJson)),
-            Err(Fault::Error) => {
-                self.bill.spent = usage_of_failure(&body).map_or(Spent::Rejected, Spent::Reported);
-                return Err(Failed::in_body(
-                    &self.candidate.id,
-                    self.form,
-                    (ProviderError::of_event(&body), None),
-                    client_response.headers,
-                ));
-            }
+            return Err(Failed::in_body(&self.candidate.id, self.form, (error, None), client_response.headers));
         }
         self.observe(&body).await;
 

@@ -91,7 +91,8 @@ impl Caller {
         settings: &Route,
     ) -> Result<(ClientResponse, String), CallError> {
         let Caller { entropy, calls_in_flight, .. } = &**self;
-        let candidates = order(candidates, settings.strategy, || entropy.chance(), |id| calls_in_flight.of(id));
+        let candidates =
+            order(candidates, settings.strategy, plan.body, || entropy.chance(), |id| calls_in_flight.of(id));
         let default = RetryRules::default();
         let attempts = settings.attempts.unwrap_or(default.attempts);
         let attempts = if plan.call.is_single() {

@@ -6,6 +6,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tollgate_api::{AcquireRequest, Labels, MAX_WAIT_MS};
 use tollgate_llm::{CallBody, Candidate, FunctionHistory, MODEL_LABEL, OnLimit, ROUTE_LABEL, ResponsePin};
+use tollgate_node::Alias;
 
 use crate::call::{Call, CostLimit};
 use crate::trace::Trace;
@@ -26,6 +27,8 @@ pub(crate) struct Plan<'a> {
     pub(crate) translates: bool,
     /// The client-facing model name.
     pub(crate) model: &'a str,
+    /// Whether the attempt goes to a provider that was not the call's first choice.
+    pub(crate) is_fallback: bool,
     /// The calling function's failure and latency history with this model.
     pub(crate) history: &'a Mutex<FunctionHistory>,
     pub(crate) cost_limit: Option<&'a dyn CostLimit>,
@@ -40,10 +43,15 @@ pub(crate) struct Plan<'a> {
     pub(crate) trace: &'a Trace,
 }
 
-impl Plan<'_> {
-    /// Builds the call's acquire request, without the provider label.
-    pub(crate) fn request(&self) -> AcquireRequest<'_> {
-        acquire_request(self.call, self.labels, self.route, self.model)
+impl<'a> Plan<'a> {
+    /// Builds the call's acquire request for the model of `candidate`, without the provider label.
+    pub(crate) fn request<'b>(&'b self, candidate: &'b Candidate) -> AcquireRequest<'b> {
+        acquire_request(self.call, self.labels, self.route, candidate)
+    }
+
+    /// The alias that goes with [`Plan::request`].
+    pub(crate) fn alias(&self, candidate: &Candidate) -> Option<Alias<'a>> {
+        model_alias(self.route, self.model, candidate)
     }
 
     /// Builds the pin for what the call stores at `candidate`, whose size is not known yet.
@@ -69,12 +77,19 @@ pub(crate) fn acquire_request<'a>(
     call: &'a Call<'_>,
     labels: &'a Labels<'static>,
     route: &'a str,
-    model: &'a str,
+    candidate: &'a Candidate,
 ) -> AcquireRequest<'a> {
     let mut request = AcquireRequest::new(call.operation.endpoint());
     request.prefix = call.prefix.as_str().into();
     request.labels = labels.borrowed();
-    request.labels.insert((MODEL_LABEL.into(), model.into()));
+    request.labels.insert((MODEL_LABEL.into(), candidate.model.name.as_str().into()));
     request.labels.insert((ROUTE_LABEL.into(), route.into()));
     request
+}
+
+/// Lets limits also match the `requested` name of a model, if `candidate` bills it under another.
+pub(crate) fn model_alias<'a>(route: &str, requested: &'a str, candidate: &Candidate) -> Option<Alias<'a>> {
+    // An exception for a cheap model must not cover the expensive one that a route puts in its place.
+    let exempts = requested == route || candidate.model_for(requested) == requested;
+    (requested != candidate.model.name).then_some(Alias { label: MODEL_LABEL, value: requested, exempts })
 }

@@ -12,12 +12,17 @@ use crate::call::Call;
 use crate::call_error::CallError;
 use crate::omitted_model::{UNSPECIFIED, is_omitted, without_model};
 
+/// The sampling settings, which a model may reject while it reasons.
+pub(crate) const SAMPLING: [&str; 4] = ["top_p", "temperature", "frequency_penalty", "presence_penalty"];
+
 /// A request for one provider, with its prices.
 #[derive(Clone)]
 pub(crate) struct Prepared<'a> {
     /// The provider's operation. It differs from the client's if the call is translated.
     pub(crate) operation: Operation,
     pub(crate) body: Cow<'a, CallBody>,
+    /// Whether the client wrote the request for another model or format, so that Tollgate may adapt it.
+    pub(crate) is_substitute: bool,
     pub(crate) spec: ModelSpec,
     /// `None` if the call has no known price.
     pub(crate) tariff: Option<Tariff>,
@@ -50,11 +55,16 @@ impl<'a> Prepared<'a> {
         let is_openai = candidate.provider.kind.is_openai();
         self.takes_max_tokens = !is_openai && accepts_max_tokens;
 
-        // A batch sets one cap for all models and APIs.
         let needs_other_name = is_openai && is_reasoning_model(&candidate.model.name) || !accepts_max_tokens;
-        if call.is_single() && (needs_other_name || self.operation == Operation::Responses) {
+        if self.may_rename_cap(call) && (needs_other_name || self.operation == Operation::Responses) {
             self.rename_cap();
         }
+    }
+
+    /// Returns whether the client's `max_tokens` was not written for this model. A batch sets one cap for all models
+    /// and APIs.
+    pub(crate) fn may_rename_cap(&self, call: &Call<'_>) -> bool {
+        call.is_single() || self.is_substitute && self.operation == Operation::ChatCompletions
     }
 
     /// Caps a translated chat call. Anthropic requires the field, which OpenAI's clients may omit.
@@ -90,6 +100,7 @@ impl<'a> Prepared<'a> {
         let (kind, requested) = (provider.kind, call.operation);
         let operation = operation_at(kind, requested, translates).unwrap_or(requested);
         let omits_model = model.name == UNSPECIFIED && is_omitted(call, body);
+        let is_substitute = operation != requested || !names_model(call, body, &model.name);
         let mut body = Cow::Borrowed(body);
         if operation != requested {
             let original = body.for_provider(requested, &model.name, false);
@@ -100,9 +111,18 @@ impl<'a> Prepared<'a> {
         if let Some(completed) = provider.with_parameters(operation, &body)? {
             body = Cow::Owned(completed);
         }
+        if let Some(signed) = body.with_thought_signatures(&model.name) {
+            body = Cow::Owned(signed);
+        }
+
+        // A provider batch cannot repeat a request without a field that the model rejects.
+        if is_substitute && kind.is_openai() && always_reasons(&model.name) {
+            SAMPLING.into_iter().for_each(|field| body.to_mut().remove(field));
+        }
         let spec = provider.spec(model);
         if let Some(maximum) = spec.max_output.filter(|maximum| body.max_output(operation) > Some(*maximum))
-            && is_meant_for_other_model(call, &body, &model.name, operation)
+            && is_substitute
+            && (operation != requested || !raises_maximum(call))
         {
             body.to_mut().lower_caps(maximum);
         }
@@ -112,6 +132,7 @@ impl<'a> Prepared<'a> {
         Ok(Self {
             operation,
             body,
+            is_substitute,
             spec,
             tariff,
             cap: None,
@@ -169,14 +190,21 @@ impl<'a> Prepared<'a> {
     }
 }
 
-/// Returns whether the client has sized a request without knowing that `model` gets it as `operation`.
-fn is_meant_for_other_model(call: &Call<'_>, body: &CallBody, model: &str, operation: Operation) -> bool {
-    // Anthropic has betas that raise a model's maximum.
-    let raises_maximum =
-        call.headers.iter().any(|(name, value)| *name == "anthropic-beta" && value.contains("output-"));
-    let names_model =
-        call.model.map_or_else(|| body.model().is_ok_and(|own| own.ends_with(model)), |own| own.ends_with(model));
-    operation != call.operation || !(names_model || raises_maximum)
+/// Returns whether the client asked for `model` by the provider's name for it, alone or after a route.
+fn names_model(call: &Call<'_>, body: &CallBody, model: &str) -> bool {
+    let names = |own: &str| own.strip_suffix(model).is_some_and(|route| route.is_empty() || route.ends_with('/'));
+    call.model.map_or_else(|| body.model().is_ok_and(|own| names(&own)), names)
+}
+
+/// Returns whether the call has one of Anthropic's betas that raise a model's maximum output.
+fn raises_maximum(call: &Call<'_>) -> bool {
+    call.headers.iter().any(|(name, value)| *name == "anthropic-beta" && value.contains("output-"))
+}
+
+/// Returns whether a model of OpenAI cannot turn its reasoning off: the o-series, and GPT-5 before 5.1.
+fn always_reasons(name: &str) -> bool {
+    let is_first_gpt_5 = name == "gpt-5" || name.starts_with("gpt-5-") && !name.contains("chat");
+    is_first_gpt_5 || name.starts_with('o') && is_reasoning_model(name)
 }
 
 /// Returns whether a model of OpenAI rejects `max_tokens`: the o-series, and GPT-5 and later.

@@ -184,6 +184,7 @@ impl LlmProxy {
             route: &route,
             translates: settings.translate,
             model: &model,
+            is_fallback: false,
             history,
             cost_limit,
             batch_messages: None,

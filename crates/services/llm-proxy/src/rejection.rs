@@ -110,11 +110,7 @@ pub(crate) async fn rejection(
     // A proxy in front of the provider may use its own error format.
     let is_readable = !is_translated && serde_json::from_slice::<IgnoredAny>(&body).is_ok();
     let body = if is_readable { body } else { restated(id, form, status, &error) };
-    let failed = Failed::by_provider(error, retry_after, ClientResponse::json(status, passed_back(&response), body));
-
-    // A provider of the client's own format may accept what the translation got wrong.
-    let is_unfit = is_translated && failed.failure == Failure::Request;
-    Failed { failure: if is_unfit { Failure::Unfit } else { failed.failure }, ..failed }
+    Failed::by_provider(error, retry_after, ClientResponse::json(status, passed_back(&response), body))
 }
 
 /// Restates a provider's error in the client's format.

@@ -8,7 +8,7 @@ use tollgate_api::{AcquireRequest, MAX_TTL_MS};
 use tollgate_api_service::{NotDecided, to_decide};
 use tollgate_limiter::Limit;
 use tollgate_llm::{CacheReads, Candidate, Charge, Estimate, Failure, Operation, PROVIDER_LABEL, may_queue};
-use tollgate_node::{AcquireError, Request, ReserveOptions, Verdict};
+use tollgate_node::{AcquireError, Alias, Request, ReserveOptions, Verdict};
 
 use crate::bill::{BACKGROUND_TIMEOUT, Bill, spend_labels};
 use crate::call_error::CallError;
@@ -62,7 +62,7 @@ impl Caller {
         prepared: &mut Prepared<'_>,
         terms: Terms,
     ) -> Result<(Option<Reserved>, Reserved), Failed> {
-        let mut request = plan.request();
+        let mut request = plan.request(candidate);
         request.labels.insert((PROVIDER_LABEL.into(), candidate.id.as_str().into()));
 
         let mut estimate = self.estimate(candidate, prepared).await;
@@ -75,7 +75,7 @@ impl Caller {
                 budgets = Some(reserved.accounted(Arc::clone(&self.ledger), spend_labels(plan, candidate)));
             }
         }
-        Ok((budgets, self.reserve_rates(plan, prepared, request, estimate, terms).await?))
+        Ok((budgets, self.reserve_rates(plan, prepared, (request, plan.alias(candidate)), estimate, terms).await?))
     }
 
     /// Takes over the units of a verdict that admitted one request of `amount`.
@@ -125,7 +125,7 @@ impl Caller {
         &self,
         plan: &Plan<'_>,
         prepared: &Prepared<'_>,
-        mut request: AcquireRequest<'_>,
+        (mut request, alias): (AcquireRequest<'_>, Option<Alias<'_>>),
         mut estimate: Estimate,
         terms: Terms,
     ) -> Result<Reserved, Failed> {
@@ -151,9 +151,14 @@ impl Caller {
                         may_queue(&denied.limit, Duration::from_nanos(denied.status.retry_after_ns.unsigned_abs()))
                     })
             };
-            match self.api_service.acquire_for(plan.call.tenant_id(), &request, Some(options), will_queue).await {
+            match self.api_service.acquire_for(plan.call.tenant_id(), &request, alias, Some(options), will_queue).await
+            {
                 Ok(verdict) if verdict.allowed => {
-                    return Ok(self.counted(verdict, amount, &to_decide(None, &request, &[], None)));
+                    return Ok(self.counted(
+                        verdict,
+                        amount,
+                        &Request { alias, ..to_decide(None, &request, &[], None) },
+                    ));
                 }
                 Ok(verdict) if will_queue(&verdict) => request.wait_ms = wait_ms,
                 Ok(verdict) => return Err(Failed::new(Failure::Limited, CallError::Denied(Box::new(verdict)))),

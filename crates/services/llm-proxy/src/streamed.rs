@@ -203,10 +203,11 @@ impl Streamed {
         match (&mut self.translator, self.meter.error()) {
             (None, _) if is_shown => self.output.extend_from_slice(&event),
             (Some(translator), None) if !event.is_empty() => translator.event(&event, &mut self.output)?,
-            (Some(_), Some(error)) if !had_failed => {
-                self.output.extend(self.exchange.form.error_event(error.status, &error.message));
-            }
             _ => {}
+        }
+        let is_forwarded = self.translator.is_none() && self.meter.has_error_event();
+        if let Some(error) = self.meter.error().filter(|_| !had_failed && !is_forwarded) {
+            self.output.extend(self.exchange.form.error_event(error.status, &error.message));
         }
         Ok(())
     }

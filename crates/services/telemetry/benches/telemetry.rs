@@ -61,6 +61,7 @@ fn decide(telemetry: &Telemetry, verdict: &Verdict, labels: &Labels) {
         costs: Costs::of_requests(1),
         inline: &[],
         keyed: &[],
+        alias: None,
         tenant: None,
         max_wait,
         reserve: None,

@@ -164,7 +164,7 @@ impl<'a> RequestKey<'a> {
     /// Returns the labels that select the bucket. No other label may appear in an alert.
     pub(super) fn labels(self) -> impl Iterator<Item = (&'a str, Cow<'a, str>)> {
         let Self { request, limit } = self;
-        let by = limit.groupings().filter_map(move |by| Some((by.label, by.value(|name| request.label(name))?)));
+        let by = limit.groupings().filter_map(move |by| Some((by.label, by.value(request.labels_for(limit))?)));
 
         // An inline limit is also keyed by the labels of a bound token, or by all labels if it has no `by`.
         let is_inline = request.inline.iter().any(|inline| **inline == *limit);
@@ -232,6 +232,7 @@ mod tests {
             costs,
             inline,
             keyed: &[],
+            alias: None,
             tenant: None,
             max_wait,
             reserve: None,

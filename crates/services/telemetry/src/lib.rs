@@ -279,7 +279,7 @@ impl Telemetry {
         let denying = || verdict.limits.iter().filter(|decided| !decided.allowed).map(|decided| decided.limit);
         for limit in denying().filter(|limit| !limit.shadow) {
             let is_keyed_by_all = limit.by.is_empty() && request.inline.iter().any(|inline| **inline == **limit);
-            self.denials.denied(limit, |name| request.label(name), if is_keyed_by_all { request.labels } else { &[] });
+            self.denials.denied(limit, request.labels_for(limit), if is_keyed_by_all { request.labels } else { &[] });
         }
         if denying().any(|limit| limit.shadow) {
             self.shadow_denials.increment(1);

@@ -231,6 +231,7 @@ impl BatchRequest {
             costs: Costs::new(Some(*cost), others),
             inline,
             keyed: &[],
+            alias: None,
             tenant: Some(self.owner()),
             max_wait: Duration::ZERO,
             reserve: None,

@@ -66,6 +66,6 @@ pub(crate) async fn charge_budgets(application: &Application, api: &Api, llm: &L
     let request: AcquireRequest<'_> = serde_json::from_str(&request).expect("the request is valid");
 
     // Only the LLM proxy may charge a key, so this cannot use HTTP. After a failure, the budget starts unused.
-    drop(llm.api_service().acquire_for(None, &request, None, |_| false).await);
+    drop(llm.api_service().acquire_for(None, &request, None, None, |_| false).await);
     Ok(())
 }

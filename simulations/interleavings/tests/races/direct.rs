@@ -50,6 +50,7 @@ fn request<'a>(labels: &'a [Label<'a>], cost: u64) -> Request<'a> {
         costs: Costs::of_requests(cost),
         inline: &[],
         keyed: &[],
+        alias: None,
         tenant: None,
         max_wait: Duration::ZERO,
         reserve: None,

@@ -72,7 +72,7 @@ impl BudgetHolds {
     ) -> BudgetHold {
         let add = |Matched { bucket, limit, .. }: &Matched| {
             let (labels, units) = (
-                labels_of(bucket.limit, limit, &self.region, request.prefix, |name| request.label(name)),
+                labels_of(bucket.limit, limit, &self.region, request.prefix, request.labels_for(limit)),
                 reserved(limit.unit.as_str()),
             );
             let mut all = self.buckets.lock();

@@ -100,7 +100,7 @@ pub fn usage_terms(limit: &Limit) -> [(&'static str, &str); 2] {
 
 pub(super) fn usage_key(limit: &Limit, request: &Request<'_>, now_ms: i64) -> UsageKey {
     let labels = limit.groupings().map(|by| {
-        let value = by.value(|name| request.label(name)).unwrap_or_default();
+        let value = by.value(request.labels_for(limit)).unwrap_or_default();
         (by.label, shown_value(limit, by.label, &value).into_owned())
     });
     let terms = usage_terms(limit).into_iter().zip(DEFAULT_USAGE_TERMS);

@@ -67,7 +67,7 @@ impl Stripe {
             self.name.extend_from_slice(part.as_bytes());
             self.name.push(0);
         };
-        limit.groupings().for_each(|by| push(&by.value(|name| request.label(name)).unwrap_or_default()));
+        limit.groupings().for_each(|by| push(&by.value(request.labels_for(limit)).unwrap_or_default()));
         [limit.name.as_str(), limit.unit.as_str(), request.prefix].into_iter().for_each(push);
         self.name.extend(now_ms.div_euclid(QUARTER_HOUR_MS).to_le_bytes());
     }

@@ -348,6 +348,7 @@ pub(crate) fn request<'a>(labels: &'a [Label<'a>], cost: u64) -> Request<'a> {
         costs: Costs::of_requests(cost),
         inline: &[],
         keyed: &[],
+        alias: None,
         tenant: None,
         max_wait: Duration::ZERO,
         reserve: None,

@@ -24,6 +24,7 @@ async fn reserve(fixture: &Fixture, user: &str, cost: u64, ttl: Option<Duration>
         costs: Costs::of_requests(cost),
         inline: &[],
         keyed: &[],
+        alias: None,
         tenant: None,
         max_wait: Duration::ZERO,
         reserve,

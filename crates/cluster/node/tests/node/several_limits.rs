@@ -116,6 +116,7 @@ async fn a_warm_decision_neither_waits_nor_allocates() {
             costs: Costs::of_requests(1),
             inline: &[],
             keyed: &[],
+            alias: None,
             tenant: None,
             max_wait: Duration::ZERO,
             reserve: None,

@@ -93,7 +93,7 @@ impl Router {
 /// Replaces the buckets of regional limits with those of another region.
 fn use_region(region: &Region, request: &Request<'_>, matched: &mut [Matched]) {
     for Matched { bucket, limit, .. } in matched.iter_mut().filter(|matched| matched.limit.is_regional()) {
-        bucket.key = region.place(limit.key_with_id(bucket.limit, request.prefix, |name| request.label(name)));
+        bucket.key = region.place(limit.key_with_id(bucket.limit, request.prefix, request.labels_for(limit)));
 
         // Only that region's nodes have a share of the bucket.
         if limit.on_unavailable == OnUnavailable::Local {

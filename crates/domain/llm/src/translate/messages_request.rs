@@ -32,6 +32,9 @@ const DEFAULTS: &[(&str, &str)] = &[
 const HINTS: &[&str] =
     &["cache_control", "prompt_cache_breakpoint", "prompt_cache_key", "prompt_cache_options", "prompt_cache_retention"];
 
+/// The field with Gemini's thought signature, which no other model can read.
+const GEMINI_SIGNATURE: &str = "extra_content";
+
 pub(super) fn translate(mut request: Object<'_>) -> Result<Json> {
     request.skip_defaults(DEFAULTS);
     request.skip(HINTS);
@@ -130,7 +133,7 @@ impl Conversation {
                     blocks.push(self.tool_use(call.object()?)?);
                 }
                 // The SDK's `parsed` repeats the content.
-                message.skip(&["parsed"]);
+                message.skip(&["parsed", GEMINI_SIGNATURE]);
                 message.skip_defaults(&[("annotations", "[]"), ("reasoning_content", r#""""#)]);
                 self.append("assistant", blocks);
             }
@@ -161,6 +164,8 @@ impl Conversation {
         let input = call.input().ok_or_else(|| function.error("arguments", "must contain a JSON object"))?;
         *self.calls.entry(call.id.clone()).or_default() += 1;
         call.id = self.unique_id(&call.id);
+
+        entry.skip(&[GEMINI_SIGNATURE]);
 
         // The SDK's stream accumulator adds these.
         entry.skip(&["index"]);

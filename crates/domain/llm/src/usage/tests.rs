@@ -86,15 +86,15 @@ fn a_later_event_keeps_the_counters_that_it_omits() {
 }
 
 #[test]
-fn a_2xx_body_can_be_an_error_or_malformed() {
+fn a_2xx_body_can_be_malformed() {
     for (body, expected) in [
         (r#"{"choices":[],"error":null}"#, None),
         (r#"{"data":[]}"#, None),
         (r#"{"usage":{},"usage":{}}"#, None),
-        (r#"{"error":{"message":"overloaded"}}"#, Some(Fault::Error)),
-        ("", Some(Fault::NotJson)),
-        (r#"{"a":"#, Some(Fault::NotJson)),
-        ("[null]", Some(Fault::NotJson)),
+        (r#"{"error":{"message":"overloaded"}}"#, None),
+        ("", Some(NotJson)),
+        (r#"{"a":"#, Some(NotJson)),
+        ("[null]", Some(NotJson)),
     ] {
         assert_eq!(usage_of_answer(body.as_bytes()).err(), expected, "{body}");
     }

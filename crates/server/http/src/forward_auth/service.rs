@@ -110,6 +110,7 @@ impl ForwardAuthService {
             costs: Costs::of_requests(1),
             inline: &[],
             keyed: &[],
+            alias: None,
             tenant: permissions.tenant(),
             max_wait: Duration::ZERO,
             reserve: None,

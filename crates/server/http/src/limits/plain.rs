@@ -101,6 +101,7 @@ impl<'a> PlainRequests<'a> {
             costs: Costs::new(Some(item.cost), &self.costs[item.costs.clone()]),
             inline: item.inline.map_or(&[], |place| &self.inline[place]),
             keyed: &[],
+            alias: None,
             tenant,
             max_wait: Duration::from_millis(item.wait_ms),
             reserve: None,

@@ -167,6 +167,7 @@ impl Live {
             costs: Costs::of_requests(1),
             inline: &[],
             keyed: &[],
+            alias: None,
             tenant: None,
             max_wait: Duration::ZERO,
             reserve: None,

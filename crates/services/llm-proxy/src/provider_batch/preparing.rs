@@ -118,7 +118,7 @@ impl LlmProxy {
         let resolved = self.resolve(&caller.api_service.node().catalog(), call, &body, pin.as_ref())?;
         call.check_other_models(&body, &resolved.route)?;
         let Resolved { route, settings, model, candidates } = with_batch_api(eligible(resolved, call, pin.as_ref())?)?;
-        let mut candidates = order(candidates, settings.strategy, || caller.entropy.chance(), |_| 0);
+        let mut candidates = order(candidates, settings.strategy, &body, || caller.entropy.chance(), |_| 0);
         candidates.sort_by_key(|candidate| caller.sharing.paused(&pause_name(&candidate.id, &call.response_owner)));
 
         let is_uncapped = call.operation.produces_text() && body.max_output(call.operation).is_none();
@@ -133,6 +133,7 @@ impl LlmProxy {
             route: &route,
             translates: settings.translate,
             model: &model,
+            is_fallback: false,
             history: &caller.histories.of(call, &model),
             cost_limit,
             batch_messages,

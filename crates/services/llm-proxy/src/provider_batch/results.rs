@@ -4,8 +4,8 @@ use bytes::{Buf, Bytes, BytesMut};
 use http::Method;
 use tokio::time::timeout;
 use tollgate_llm::{
-    BatchResult, CallRecord, Charge, ClientFormat, Operation, ProviderError, RemoteBatch, RemoteState, ResponsePin,
-    SpendAmount, Usage, WireForm, served_items, translate_response, usage_of_failure,
+    BatchResult, CallRecord, Charge, ClientFormat, FailedResponse, Operation, ProviderError, RemoteBatch, RemoteState,
+    ResponsePin, SpendAmount, Usage, WireForm, served_items, translate_response, usage_of_failure,
 };
 
 use super::client::{BatchClient, BatchError};
@@ -157,7 +157,14 @@ impl BatchClient {
         };
 
         let receipt = Receipt::parse(receipt)?;
-        let amount = (!self.operation.is_free()).then_some(amount(&receipt, usage_of_failure(body), body.len() as u64));
+        let usage = usage_of_failure(body);
+        let amount = (!self.operation.is_free()).then_some(amount(&receipt, usage, body.len() as u64));
+        if let Some(FailedResponse { error, has_output }) = FailedResponse::parse(self.operation, body) {
+            let response = Failed::in_body(self.provider(), form, (error, None), Vec::new()).result;
+            let response = response.map(|response| self.with_provider(response));
+            return Ok(Some(BatchOutcome { response, amount: amount.filter(|_| usage.is_some() || has_output) }));
+        }
+
         let body = if is_translated {
             let translated = translate_response(
                 ClientFormat { form, is_json_mode: self.destination.is_json_mode },

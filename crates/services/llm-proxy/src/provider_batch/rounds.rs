@@ -5,6 +5,7 @@ use std::sync::Arc;
 use tollgate_api_service::to_decide;
 use tollgate_limiter::Matched;
 use tollgate_llm::{COST_UNIT, CallBody, Charge, PROVIDER_LABEL, Resolved, WorstCaseRange, batch_room, rounds};
+use tollgate_node::Request;
 
 use super::preparing::{prepare, with_batch_api};
 use crate::LlmProxy;
@@ -12,7 +13,7 @@ use crate::budgeting::budgets_of;
 use crate::call::Call;
 use crate::call_error::CallError;
 use crate::fallback_stage::eligible;
-use crate::plan::acquire_request;
+use crate::plan::{acquire_request, model_alias};
 
 /// The worst cases of a batch's messages, of which there are at most 50,000.
 pub struct RoundEstimate {
@@ -48,9 +49,10 @@ impl RoundEstimate {
         let prepared = prepare(call, &body, &candidates[0], settings.translate)?;
         if self.messages.is_empty() {
             let labels = call.labels_with_user(&body)?;
-            let mut request = acquire_request(call, &labels, &route, &model);
+            let mut request = acquire_request(call, &labels, &route, &candidates[0]);
             request.labels.insert((PROVIDER_LABEL.into(), candidates[0].id.as_str().into()));
-            self.budgets = budgets_of(node, to_decide(None, &request, &[], None), &prepared);
+            let alias = model_alias(&route, &model, &candidates[0]);
+            self.budgets = budgets_of(node, Request { alias, ..to_decide(None, &request, &[], None) }, &prepared);
         }
 
         let most = prepared.output_bound().unwrap_or(options.default_max_tokens);

@@ -30,6 +30,7 @@ fn with_request<T>(user: &str, visit: impl FnOnce(&Request<'_>) -> T) -> T {
         costs,
         inline: &[],
         keyed: &[],
+        alias: None,
         tenant: None,
         max_wait,
         reserve: None,

@@ -24,6 +24,7 @@ async fn acquire(node: Arc<Node>, user: String, max_wait: Duration) -> Result<Ve
         costs: Costs::of_requests(1),
         inline: &[],
         keyed: &[],
+        alias: None,
         tenant: None,
         max_wait,
         reserve: None,

@@ -50,6 +50,7 @@ async fn admitted_after_recovery(node: &Node, user: &str) -> u64 {
                 costs: Costs::of_requests(1),
                 inline: &[],
                 keyed: &[],
+                alias: None,
                 tenant: None,
                 max_wait: Duration::ZERO,
                 reserve: None,

@@ -35,6 +35,7 @@ async fn acquire(cluster: &Cluster, node: u64, keyed: &[KeyedBucket<'_>]) -> Res
         costs: Costs::of_requests(1),
         inline: &[],
         keyed,
+        alias: None,
         tenant: None,
         max_wait: Duration::ZERO,
         reserve: None,

@@ -101,6 +101,7 @@ async fn a_cached_denial_expires_although_every_batch_uses_it() {
             costs: Costs::of_requests(1),
             inline: &[],
             keyed: &[],
+            alias: None,
             tenant: None,
             max_wait: Duration::ZERO,
             reserve: None,
