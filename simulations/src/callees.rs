@@ -183,7 +183,7 @@ impl WorkerBackend for Callees {
     fn call<'a>(&'a self, task: &'a Task) -> BoxFuture<'a, Called> {
         // Some reports wait for others, as they do behind a provider's limit.
         let limit_wait = Duration::from_millis(if task.lease.is_multiple_of(4) { 100 } else { 0 });
-        self.take_call(task).map(move |result| Called { result, limit_wait }).boxed()
+        self.take_call(task).map(move |result| Called { limit_wait, ..result.into() }).boxed()
     }
 
     fn send_webhook<'a>(&'a self, completion: &'a CompletionEvent) -> BoxFuture<'a, AttemptOutcome> {

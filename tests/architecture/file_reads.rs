@@ -32,6 +32,7 @@ const EXEMPT: &[&str] = &[
     "daemon::offline::owner",
     "daemon::successors",
     "daemon::trust",
+    "llm-proxy::journal",
     "llm-proxy::ledger_file",
     "storage",
     "system::environment",

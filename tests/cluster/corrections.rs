@@ -9,22 +9,25 @@ use crate::durable_state::{add_key, budget, chat, places_in};
 use crate::load::Load;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn reconciling_frees_the_calls_of_a_crashed_node_and_keeps_those_in_flight() {
+async fn reconciling_frees_the_calls_of_a_crashed_node_on_request_and_keeps_those_in_flight() {
     let (folder, provider) = (tempfile::tempdir().unwrap(), Provider::start(&[]));
     let mut cluster = Cluster::of(&places_in(folder.path(), "data", 3)).await;
     let (urls, load) = (cluster.urls(), Load::start(&cluster).await);
     let key = add_key(&urls[0], &provider).await;
-    let spent = async || budget(&urls[0], &key).await["spent"].as_u64().unwrap();
+    let used = async || {
+        let budget = budget(&urls[0], &key).await;
+        budget["limit"].as_u64().unwrap() - budget["remaining"].as_u64().unwrap()
+    };
     let name = budget(&urls[0], &key).await["name"].as_str().unwrap().to_owned();
     assert_eq!(chat(urls[0].clone(), key.clone(), "Hello").await, Some(200));
-    let paid = spent().await;
+    let paid = used().await;
 
     let slow_call = |node: usize| tokio::spawn(chat(urls[node - 1].clone(), key.clone(), "/delay 60000"));
     slow_call(2);
-    until("the call has reserved", READY, async || spent().await > paid).await;
-    let reserved = spent().await - paid;
+    until("the call has reserved", READY, async || used().await > paid).await;
+    let reserved = used().await - paid;
     (0..8).for_each(|_| drop(slow_call(3)));
-    until("all calls have reserved", READY, async || spent().await == paid + 9 * reserved).await;
+    until("all calls have reserved", READY, async || used().await == paid + 9 * reserved).await;
     cluster.kill(3);
     cluster.exact().await;
     assert!(run(&urls[0], &format!("buckets reconcile {name}"), 2).contains("node 3"));
@@ -32,10 +35,11 @@ async fn reconciling_frees_the_calls_of_a_crashed_node_and_keeps_those_in_flight
     cluster.ready().await;
     cluster.balanced().await;
 
-    run(&urls[0], &format!("buckets reconcile {name} --dry-run"), 0);
-    assert!(spent().await >= paid + 9 * reserved);
+    run(&urls[0], &format!("buckets reconcile {name} --dry-run --free-lost"), 0);
     run(&urls[0], &format!("buckets reconcile {name}"), 0);
-    assert_eq!(spent().await, paid + reserved);
+    assert!(used().await >= paid + 9 * reserved);
+    run(&urls[0], &format!("buckets reconcile {name} --free-lost"), 0);
+    assert_eq!(used().await, paid + reserved);
 
     run(&urls[2], &format!("buckets set {name} 19000000"), 0);
     run(&urls[2], &format!("buckets adjust {name} -500000"), 0);
@@ -43,7 +47,7 @@ async fn reconciling_frees_the_calls_of_a_crashed_node_and_keeps_those_in_flight
     load.checked().await;
     cluster.numbers().for_each(|node| cluster.kill(node));
     cluster.start_all().await;
-    assert_eq!(spent().await, 18_500_000);
+    assert_eq!(used().await, 18_500_000);
     assert_eq!(chat(urls[0].clone(), key.clone(), "Hello").await, Some(429));
 
     let audit = cluster.get(1, "/v1/audit").await.body.to_string();

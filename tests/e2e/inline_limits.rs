@@ -66,8 +66,7 @@ async fn a_settlement_charges_an_inline_limit_up_to_its_bound() {
     let reserve = json!({"endpoint": "e", "cost": 2, "limit": {"rate": 10, "per": "24h", "max_debt": 5}});
     let reserved = node.post("/v1/reserve", reserve.clone()).await;
     let settle = |actual: u64| json!({"reservation": reserved.body["reservation"], "actual": actual});
-    assert_eq!(node.post("/v1/settle", settle(8)).await.status, 422);
-    assert_eq!(node.post("/v1/settle", settle(7)).await.status, 200);
+    assert_eq!(node.post("/v1/settle", settle(8)).await.body["charged"], 5);
     assert_eq!(node.post("/v1/reserve", reserve).await.body["remaining"], 1);
 }
 

@@ -59,7 +59,7 @@ examples! {
     redis_clients: "docs/guides/redis-clients.md", after [], prints ["0,16,", "1,1\n1\n", "1,99,0,", "30,10,20,0"], errors [];
     cluster: "docs/operations/cluster.md", after [], prints ["127.0.0.1:9103"], errors [];
     monitoring: "docs/operations/monitoring.md", after [], prints ["runbook.md#breaches", "exit 1"], errors [];
-    recovery: "docs/operations/recovery.md", after [], prints ["holds a new cluster", "resumed the cluster", "cost: $5.50", "$19.875"], errors [];
+    recovery: "docs/operations/recovery.md", after [], prints ["holds a new cluster", "resumed the cluster", "completed  40        40", "$19.875"], errors [];
     security: "docs/operations/security.md", after [], prints [r#""name":"basic""#], errors ["401"];
 }
 

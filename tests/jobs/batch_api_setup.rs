@@ -96,7 +96,8 @@ impl Setup {
     pub(crate) async fn used(&self) -> u64 {
         let request = client().get(format!("{}/v1/budget", self.url)).header("x-api-key", &self.key);
         let budget: Value = request.send_checked().await.expect("a response").json().await.expect("JSON");
-        budget["limits"][0]["spent"].as_u64().unwrap_or_else(|| panic!("{budget}"))
+        let amount = |field| budget["limits"][0][field].as_u64().unwrap_or_else(|| panic!("{budget}"));
+        amount("spent") + amount("reserved")
     }
 
     /// Checks that the provider's bill, the spend report and the budget all have this many responses.

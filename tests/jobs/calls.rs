@@ -101,8 +101,8 @@ async fn a_missing_price_or_provider_pauses_until_it_is_configured() {
     let batch = submit(&node, json!({"name": "q", "model": "p/m"}), prompts(3)).await;
     shown(&node, "/v1/queues/q", "pause_reason", "prices set p m").await;
     set(&node.url, Method::DELETE, "/v1/providers/p", &Value::Null).await;
-    shown(&node, "/v1/queues/q", "pause_reason", "no providers").await;
-    node.post("/v1/queues/q/batches", &prompts(1)).await.assert(400, "no providers");
+    shown(&node, "/v1/queues/q", "pause_reason", "was removed").await;
+    node.post("/v1/queues/q/batches", &prompts(1)).await.assert(400, "was removed");
     node.provider("p", json!({"prices": {"m": {"input": 1, "output": 1}}})).await;
     assert_eq!(shown(&node, &batch, "status", "completed").await["succeeded"], 3);
 

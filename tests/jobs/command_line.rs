@@ -10,7 +10,6 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tollgate_test_support::binary::tollgate;
 use tollgate_test_support::capture::{Answering, Capture};
-use tollgate_test_support::scripted::{Scripted as MockNode, answer};
 use tollgate_test_support::wait::until;
 
 use crate::scripted::{Scripted, status};
@@ -335,23 +334,4 @@ async fn each_tenant_submits_and_resumes_its_own_batch() {
         }
     }
     assert_eq!(node.requests.lock().len(), 4);
-}
-
-/// A batch that was created five seconds after the Unix epoch.
-fn early_batch() -> Value {
-    json!({"id": "batch_1", "queue": "mail", "status": "in_progress", "request_count": 1, "response_count": 0,
-        "succeeded": 0, "failed": 0, "cancelled": 0, "expired": 0, "percent": 0, "input_tokens": 0,
-        "output_tokens": 0, "created_at": "1970-01-01T00:00:05Z", "metadata": {}})
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn an_upload_with_an_unknown_outcome_is_not_repeated_after_its_key_expires() {
-    let queue = || answer(200, &json!({"state": "running"}));
-    let list = |batches: &[Value]| answer(200, &json!({"batches": batches}));
-    let node = MockNode::start([queue(), answer(500, &json!({})), queue(), list(&[early_batch()]), list(&[])]).await;
-    let (shell, line) = (Shell::new(&node.url), format!("{SUBMIT} --wait"));
-    shell.check(&line, 2, &["500"]);
-
-    shell.edit_journal(|entry| assert!(std::mem::replace(&mut entry["upload_started_s"], json!(0)).is_i64()));
-    shell.check(&line, 2, &["may have submitted batch_1", "--new"]);
 }

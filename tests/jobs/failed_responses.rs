@@ -48,8 +48,8 @@ async fn a_failure_with_status_200_is_charged_and_is_no_success() {
         let (node, batch, result) = run_message(["bad", fallback]).await;
         let reported = node.cluster.get(1, "/v1/spend").await.body["total"]["cost_micros"].take();
         assert_eq!(
-            json!([batch["succeeded"], result["attempts"], reported]),
-            json!([succeeded, attempts, cost]),
+            json!([batch["succeeded"], result["attempts"], reported, batch["cost_micros"]]),
+            json!([succeeded, attempts, cost, cost]),
             "{result}"
         );
     }
@@ -66,7 +66,7 @@ async fn a_failure_with_status_200_in_a_provider_batch_is_retried_and_charged() 
     let setup = Setup::start(1, GPT, 60).await;
     let id = setup.submit(&["fine", "broken"], json!({})).await;
     let batch = setup.until_batch(&id, "status", "completed").await;
-    assert_eq!(json!([batch["succeeded"], setup.sizes()]), json!([2, [2, 1]]));
+    assert_eq!(json!([batch["succeeded"], setup.sizes(), batch["cost_micros"]]), json!([2, [2, 1], 3 * price(GPT)]));
     setup.assert_charged(3).await;
 }
 

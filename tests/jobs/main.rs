@@ -14,6 +14,7 @@ mod crashes;
 mod echo;
 mod failed_responses;
 mod legacy;
+mod money;
 mod packages;
 mod parameters;
 mod results;

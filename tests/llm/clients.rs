@@ -121,6 +121,6 @@ async fn fields_that_a_server_rejects_are_not_added_again() {
         node.chat("m", json!({"stream": true})).await.assert(200, "Hi");
         assert_eq!(node.requests.lock().len(), expected);
     }
-    assert_eq!(node.requests.lock()[3].1["max_completion_tokens"], 4_096);
+    assert_eq!(node.requests.lock()[3].1["max_completion_tokens"], 25_000);
     assert_eq!(node.remaining("output_tokens").await, 100_000 - 2 * "Hi".len() as u64);
 }

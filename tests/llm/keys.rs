@@ -170,6 +170,10 @@ async fn the_queued_jobs_of_a_revoked_key_stay_within_its_budget_and_models() {
     setup.run("queues update mail --model other", 0);
     for _ in 0..2 {
         assert!(setup.run("keys revoke search", 0).contains("kept key.search.month"));
+        for path in [&forbidden, &batch] {
+            setup.expect("", (path, "/cancelled"), 3).await;
+            assert_eq!(answer(setup.request("", Method::POST, &format!("{path}/resume"))).await.status, 200);
+        }
     }
     setup.run("keys create --team search --name search", 2);
 

@@ -1,5 +1,6 @@
 //! Tests the LLM proxy on real nodes with the example provider, over plain HTTP and through the providers' Python SDKs.
 
+mod added_bounds;
 mod affinity;
 mod agent_failover;
 mod agents;

@@ -23,6 +23,10 @@ pub struct BucketAnswer {
     /// Units that count against the capacity. In a window they can exceed it, as after a downgrade.
     #[serde(default)]
     pub used: u64,
+    /// The part of `used` that LLM calls have only reserved. Only a read of a single budget has it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
+    pub reserved: Option<u64>,
     /// Units that were granted on top of the rate for the current window.
     #[serde(default)]
     pub credits: u64,

@@ -65,6 +65,9 @@ pub struct ReconcileRequest {
     /// Report the difference, and change nothing.
     #[serde(default)]
     pub dry_run: bool,
+    /// Also free the worst cases of calls that a crash has interrupted, although the provider may bill them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub free_lost: bool,
 }
 
 /// A budget's usage beside the ledger, in the limit's unit.
@@ -76,12 +79,15 @@ pub struct ReconcileAnswer {
     pub unit: String,
     /// The bucket's usage beforehand, at most its capacity.
     pub used: u64,
-    /// The spend that the ledger has for the bucket.
+    /// The spend that the ledger has for the bucket, without the calls that a crash has interrupted.
     pub ledger: u64,
     /// False if `ledger` may include calls that the bucket does not count. The usage is never raised for those.
     pub is_exact: bool,
     /// The reservations of the calls that were in flight. They stay charged.
     pub in_flight: u64,
+    /// The worst cases of interrupted calls that stay charged. It is 0 with `free_lost`.
+    #[serde(default)]
+    pub lost: u64,
     /// Units by which the usage fell, or would in a dry run.
     pub freed: u64,
     /// Units by which the usage rose, or would in a dry run.

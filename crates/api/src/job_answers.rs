@@ -94,9 +94,12 @@ pub struct BatchAnswer {
     /// The part of `output_tokens` that models used for reasoning.
     #[serde(default)]
     pub reasoning_tokens: u64,
-    /// Total cost at the providers' prices, in millionths of a dollar.
+    /// The cost of all attempts at the providers' prices, in millionths of a dollar.
     #[serde(default)]
     pub cost_micros: u64,
+    /// The part of `cost_micros` for which a provider has reported no usage, as after a timeout or a crash.
+    #[serde(default)]
+    pub estimated_cost_micros: u64,
     /// The cost limit of the batch, in millionths of a dollar.
     #[serde(default)]
     pub max_cost_micros: Option<u64>,
@@ -172,6 +175,9 @@ pub struct BatchEstimate {
     /// How the uploaded file was read, and whether responses would be capped.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
+    /// Why messages would not run, such as a maximum cost or a budget that cannot pay for one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
     /// The first 100 invalid lines that `skip_invalid` would skip.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub skipped: Vec<InvalidLine>,
@@ -308,7 +314,7 @@ pub struct MessageAnswer {
     /// The part of `output_tokens` that the model used for reasoning.
     #[serde(default)]
     pub reasoning_tokens: u64,
-    /// Cost at the provider's prices, in millionths of a dollar.
+    /// The cost of the last attempt at the provider's prices, in millionths of a dollar.
     #[serde(default)]
     pub cost_micros: u64,
     /// Whether retention has deleted the request and the response. Only a list of dead letters has such messages.
@@ -406,6 +412,12 @@ pub struct WorkerLog {
 pub struct WorkerList {
     /// The desired number of workers.
     pub wanted: WorkerCount,
+    /// The most calls that the responding node makes at a time, for all queues and workers: its `jobs.max_in_flight`.
+    #[serde(default)]
+    pub max_in_flight: u32,
+    /// How many of those one queue can have if its calls take more than a second.
+    #[serde(default)]
+    pub max_slow_in_flight: u32,
     /// The live workers.
     pub workers: Vec<WorkerAnswer>,
 }

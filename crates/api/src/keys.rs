@@ -131,7 +131,10 @@ pub struct KeyList {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct KeyRevocation {
-    /// The limits that remain for the key's batch jobs. Repeat the request to delete them once those have ended.
+    /// The IDs of the key's batches that were cancelled. An admin can resume them.
+    #[serde(default)]
+    pub cancelled_batches: Vec<String>,
+    /// The limits that remain in case one of the key's batches runs again. Repeat the request to delete them.
     pub kept_limits: Vec<String>,
 }
 
@@ -171,14 +174,20 @@ pub struct KeyLimit {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub refill: Option<u64>,
-    /// Units used or reserved by calls in flight, up to `limit`.
+    /// Units used. They can exceed `limit`, as after it was lowered.
     pub spent: Option<u64>,
+    /// Units of a budget that calls in flight and provider batches have reserved. Most of them are usually refunded.
+    #[serde(default)]
+    pub reserved: Option<u64>,
     /// Units available.
     pub remaining: Option<u64>,
     /// For a money limit, `limit` in dollars as an exact decimal.
     pub limit_usd: Option<String>,
     /// For a money limit, `spent` in dollars.
     pub spent_usd: Option<String>,
+    /// For a money limit, `reserved` in dollars.
+    #[serde(default)]
+    pub reserved_usd: Option<String>,
     /// For a money limit, `remaining` in dollars.
     pub remaining_usd: Option<String>,
     /// When the full capacity is available again (RFC 3339). It can be `null` while nothing is spent.

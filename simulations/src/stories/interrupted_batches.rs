@@ -14,7 +14,7 @@ use crate::random::Random;
 const CALL_MICROS: u64 = 10;
 
 pub(super) fn run(stage: &mut Stage, random: &mut Random) -> Result<(), Violation> {
-    let mut chapters = [key_order, max_cost, account_trouble, renewed_expiry, stale_report];
+    let mut chapters = [key_order, max_cost, account_trouble, renewed_expiry, stale_report, billed_attempts];
     random.shuffle(&mut chapters);
     let mut driver = JobDriver::start(stage, random)?;
     chapters.into_iter().try_for_each(|chapter| chapter(&mut driver))
@@ -111,6 +111,28 @@ fn stale_report(driver: &mut JobDriver<'_>) -> Result<(), Violation> {
     check("only who has the lease reports", "successes", &driver.progress(batch)?.ended.succeeded, &0)?;
     driver.report(current, truncated())?;
     check_totals(driver, batch, 1)
+}
+
+/// One message is retried, and one is cancelled during its call. Each report may be sent again after a power loss.
+fn billed_attempts(driver: &mut JobDriver<'_>) -> Result<(), Violation> {
+    let batch = driver.submit(vec![message(); 2], |_| ())?;
+    let leased = driver.lease(2)?;
+    driver.change(&Change::CancelMessage(leased[1].id))?;
+
+    let mut call = CallSummary::lost();
+    (call.usage.cost_micros, call.details.is_cost_unknown) = (CALL_MICROS, true);
+    for round in 0..2 {
+        driver
+            .report(leased[0], CallResult::Failed { call: call.clone(), answer: Bytes::new(), retry_in_ms: Some(0) })?;
+        driver.report(leased[1], truncated())?;
+        if round == 0 {
+            driver.lose_power()?;
+        }
+    }
+    complete(driver, 1)?;
+    let progress = driver.progress(batch)?;
+    let found = (progress.usage.cost_micros, progress.estimated_micros());
+    check("a batch's cost equals its bill", "cost and its estimated part", &found, &(3 * CALL_MICROS, CALL_MICROS))
 }
 
 /// Completes the next `count` messages, and returns their order.

@@ -144,6 +144,7 @@ fn a_settle_says_what_came_back_and_what_was_charged() {
 #[test]
 fn a_bucket_says_whose_it_is() {
     let bucket = BucketAnswer {
+        reserved: None,
         name: "pro".to_owned(),
         prefix: "app".to_owned(),
         labels: BTreeMap::from([("user".to_owned(), "42".to_owned())]),

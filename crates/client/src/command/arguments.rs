@@ -299,7 +299,7 @@ pub enum BucketsCommand {
     },
     /// Make a budget's usage agree with the spend report
     ///
-    /// Frees the reservations of calls that were lost in a crash, and keeps those of calls in flight. All nodes must be up.
+    /// Undoes `set` and `adjust`, and shows what calls that were lost in a crash still hold. All nodes must be up.
     /// A budget for each user needs --label user=ID, or --label user= for the calls without a user.
     Reconcile {
         /// The bucket.
@@ -308,6 +308,9 @@ pub enum BucketsCommand {
         /// Only show the difference
         #[arg(long)]
         dry_run: bool,
+        /// Also free the calls that were lost in a crash, although the provider may bill them
+        #[arg(long)]
+        free_lost: bool,
     },
 }
 

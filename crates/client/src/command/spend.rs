@@ -26,7 +26,7 @@ pub struct SpendArguments {
     /// Group by team, key, user, model, provider, prefix or day, separated by commas
     #[arg(long, value_name = "DIMENSIONS", value_delimiter = ',', default_value = "team")]
     by: Vec<String>,
-    /// First day: a date, 2026-03, an RFC 3339 time, 7d, today, yesterday, week or month [default: start of the month]
+    /// First day: a date, 2026-03, 7d, today, yesterday, week or month [default: start of the month]
     #[arg(long, value_name = "WHEN")]
     since: Option<String>,
     /// Last day, inclusive, in the same forms [default: today]

@@ -171,8 +171,8 @@ impl BucketsCommand {
             Self::Grant { ref bucket, units, ref id } => {
                 Call::grant_credits(&bucket.to_query()?, &CreditsRequest { units, id: id.clone() })
             }
-            Self::Reconcile { ref bucket, dry_run } => {
-                Call::reconcile_bucket(&bucket.to_query()?, &ReconcileRequest { dry_run })
+            Self::Reconcile { ref bucket, dry_run, free_lost } => {
+                Call::reconcile_bucket(&bucket.to_query()?, &ReconcileRequest { dry_run, free_lost })
             }
         })
     }

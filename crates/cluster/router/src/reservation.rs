@@ -54,11 +54,12 @@ impl Part {
 }
 
 /// Maximum units that a settlement may charge to a bucket beyond the reserved amount.
+///
+/// Only `max_debt` is read. The other fields belong to the layout of the tokens that clients hold.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct DebtBound {
     pub limit: LimitName,
     pub max_debt: u64,
-    /// True if a larger settlement is capped at the bound instead of rejected.
     pub is_shadow: bool,
 }
 

@@ -15,8 +15,8 @@ use crate::{
 /// # Errors
 /// See [`StoreError`]. After an error, the caller must discard the partial changes and stop the replica.
 pub fn apply(store: &mut dyn Store, index: u64, command: &Command) -> Result<Applied, StoreError> {
-    let (time, is_extended) = clock::advance(store, command.time, matches!(command.change, Change::Extended(_)))?;
-    execute(&mut Transaction::new(store, index, time, is_extended), &command.change)
+    let (time, rules) = clock::advance(store, command.time, command.change.rules())?;
+    execute(&mut Transaction::new(store, index, time, rules), &command.change)
 }
 
 fn execute(transaction: &mut Transaction<'_>, change: &Change) -> Result<Applied, StoreError> {
@@ -55,7 +55,7 @@ fn execute(transaction: &mut Transaction<'_>, change: &Change) -> Result<Applied
         Change::DeleteFile(file) => files::delete(transaction, *file),
         Change::Tick => timers::tick(transaction),
         Change::Ledger(batch) => done(tollgate_ledger::apply(transaction.store, batch)),
-        Change::Extended(change) => execute(transaction, &change.0),
+        Change::Extended(change) | Change::Itemized(change) => execute(transaction, &change.0),
         Change::Resume { batch, expires_in_ms, max_cost_micros } => {
             resuming::resume(transaction, *batch, *expires_in_ms, *max_cost_micros)
         }

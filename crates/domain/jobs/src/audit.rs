@@ -10,8 +10,8 @@ use crate::ids::{BatchId, MessageId, QueueName, WorkerId};
 use crate::message::{Message, MessagePhase, Outcome};
 use crate::queue::QueueLoad;
 use crate::tables::{
-    BATCHES, BUDGET_HOLDS, DEAD, HELD, KEY_ORDER, KEYS, LEASED, LINES, LOADS, MEMBERS, MESSAGES, OPEN, OPEN_BATCHES,
-    OPTIONS, Open, PARKED, PROGRESS, PROVIDER_BATCHES, READY, RESUMING, TROUBLED, WORKERS,
+    BATCHES, BUDGET_HOLDS, DEAD, HELD, KEPT_KEYS, KEY_ORDER, KEYS, LEASED, LINES, LOADS, MEMBERS, MESSAGES, OPEN,
+    OPEN_BATCHES, OPTIONS, Open, PARKED, PROGRESS, PROVIDER_BATCHES, READY, RESUMING, TROUBLED, UNREPORTED, WORKERS,
 };
 use crate::{files, keys, provider_views};
 
@@ -73,10 +73,14 @@ fn check_state(
     })
 }
 
-/// Checks that options and key order entries do not outlive their batches and messages.
+/// Checks that the entries of other tables do not outlive their batches and messages.
 fn check_references(store: &dyn Read) -> Result<(), StoreError> {
     for (id, _) in all(store, &OPTIONS)? {
         expect(BATCHES.get(store, &id)?.is_some(), || format!("{id} was removed, but its options remain"))?;
+    }
+    let kept_keys = all(store, &KEPT_KEYS)?.into_iter().map(|(id, _)| id);
+    for id in all(store, &UNREPORTED)?.into_iter().map(|((id, _), _)| id.batch).chain(kept_keys) {
+        expect(BATCHES.get(store, &id)?.is_some(), || format!("{id} was removed, but its key or an attempt remains"))?;
     }
     for ((.., index), batch) in all(store, &KEY_ORDER)? {
         let id = batch.message(index);

@@ -96,7 +96,7 @@ pub struct Progress {
     pub(crate) waiting_tokens: u64,
     /// A bit set of the messages' priorities.
     pub(crate) priorities: u8,
-    /// Total token usage and cost.
+    /// Token usage and cost of all attempts.
     pub usage: Usage,
     /// Number of ended messages, by the provider of their last attempt.
     pub by_provider: BTreeMap<String, u32>,
@@ -220,6 +220,11 @@ impl Progress {
     /// Returns when the payloads and results are deleted, in Unix milliseconds, or `None` until the batch ends.
     pub fn results_expire_unix_ms(&self) -> Option<i64> {
         self.ended_unix_ms.map(|ended_ms| ended_ms.saturating_add(self.keep_ms.0))
+    }
+
+    /// Returns the part of the cost that is estimated, because the providers have reported no usage for it.
+    pub fn estimated_micros(&self) -> u64 {
+        self.state.estimated_micros
     }
 
     /// Returns whether clients can see the batch.

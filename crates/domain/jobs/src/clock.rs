@@ -1,37 +1,35 @@
-//! Stores the time of the last log entry. Its location shows whether the group uses the extended rules: see
-//! [`crate::extension`].
+//! Stores the time of the last log entry. Its location shows which rules the group uses: see [`crate::extension`].
 
 use tollgate_kv::{Read, Store, StoreError, Table};
 
 use crate::command::Time;
+use crate::rules::Rules;
 
 const LAST_TIME: Table<u8, Time> = Table::new(23);
 /// Writes an empty record to the same table.
 const TOMBSTONE: Table<u8, ()> = Table::new(23);
 
-const ORIGINAL_KEY: u8 = 0;
-const EXTENDED_KEY: u8 = 1;
-
-/// Records an entry's time. Returns the time to apply it at, and whether the extended rules apply.
-pub(crate) fn advance(store: &mut dyn Store, proposed: Time, extends: bool) -> Result<(Time, bool), StoreError> {
-    let (last, was_extended) = load(store.as_read())?;
-    if extends && !was_extended {
+/// Records an entry's time and the rules that it selects. Returns the time and the rules to apply it by.
+pub(crate) fn advance(store: &mut dyn Store, proposed: Time, selected: Rules) -> Result<(Time, Rules), StoreError> {
+    let (last, earlier) = load(store.as_read())?;
+    if earlier == Rules::Base && selected > earlier {
         // Nothing reads this record, but every replica must write the same ones.
-        TOMBSTONE.put(store, &ORIGINAL_KEY, &())?;
+        TOMBSTONE.put(store, &(Rules::Base as u8), &())?;
     }
 
     // The clock is monotonic, even across leader changes.
-    let time = Time { now_ms: proposed.now_ms.max(last.now_ms), ..proposed };
-    let is_extended = extends || was_extended;
-    LAST_TIME.put(store, if is_extended { &EXTENDED_KEY } else { &ORIGINAL_KEY }, &time)?;
-    Ok((time, is_extended))
+    let (time, rules) = (Time { now_ms: proposed.now_ms.max(last.now_ms), ..proposed }, selected.max(earlier));
+    LAST_TIME.put(store, &(rules as u8), &time)?;
+    Ok((time, rules))
 }
 
-fn load(store: &dyn Read) -> Result<(Time, bool), StoreError> {
-    Ok(match LAST_TIME.get(store, &EXTENDED_KEY)? {
-        Some(time) => (time, true),
-        None => (LAST_TIME.get(store, &ORIGINAL_KEY)?.unwrap_or_default(), false),
-    })
+fn load(store: &dyn Read) -> Result<(Time, Rules), StoreError> {
+    for rules in [Rules::Itemized, Rules::Extended, Rules::Base] {
+        if let Some(time) = LAST_TIME.get(store, &(rules as u8))? {
+            return Ok((time, rules));
+        }
+    }
+    Ok((Time::default(), Rules::Base))
 }
 
 /// The time of the last entry that was applied.

@@ -39,7 +39,9 @@ pub(crate) fn end(
         progress.waiting_tokens -= u64::from(tokens);
     }
     count(progress, outcome, 1);
-    progress.usage.add(call.usage);
+    if !transaction.is_itemized {
+        progress.usage.add(call.usage);
+    }
     progress.details.count(call.details, outcome == Outcome::Succeeded);
     if !call.provider.is_empty() {
         *progress.by_provider.entry(call.provider.clone()).or_default() += 1;
@@ -200,13 +202,14 @@ pub(crate) fn close(transaction: &mut Transaction<'_>, batch: BatchId, closed: C
     Ok(Applied::Done)
 }
 
-/// Cancels a message. If it is leased, the worker's report will be ignored.
+/// Cancels a message. If it is leased, only the cost of the worker's report will count.
 pub(crate) fn cancel_message(transaction: &mut Transaction<'_>, id: MessageId) -> Result<Applied, StoreError> {
     let Some(mut record) = MessageRecord::load(transaction.read(), id)? else {
         return Ok(Applied::Refused(Refusal::UnknownMessage));
     };
     record.message.state.is_withdrawn = transaction.is_extended;
     if record.is_open() {
+        cost::await_report(transaction, &record)?;
         end(transaction, record, Outcome::Cancelled, CallSummary::default())?;
     } else if transaction.is_extended {
         // The mark keeps the message from running if its batch is resumed.

@@ -182,12 +182,14 @@ pub enum Change {
     SetWebhookSecrets(BatchId, Vec<u8>),
     /// Changes a provider batch.
     ProviderBatch(Box<ProviderStep>),
-    /// Adds the usage of calls whose reports came too late, if their messages were cancelled while they ran.
+    /// Adds the usage of calls whose messages were cancelled while they ran. The itemized rules take it from the report.
     BillCancelled(Vec<(MessageId, Usage)>),
     /// Adds the usage of limits to the ledger.
     RecordUsage(UsageBatch),
     /// Removes the ledger's queued warnings up to this number.
     DropWarnings(u64),
+    /// Like [`Change::Extended`]. The first one switches the group to the itemized rules.
+    Itemized(Box<Extended<Self>>),
 }
 
 /// A worker's request for messages.
@@ -261,7 +263,7 @@ pub enum Applied {
     Submitted(BatchId),
     /// The messages leased to the worker.
     Leased(Vec<LeasedMessage>),
-    /// Whether each report was accepted. A report with a stale lease is ignored.
+    /// Whether each report was accepted. Of a report with a stale lease, only the cost counts.
     Reported(Vec<bool>),
     /// The number of requeued messages, and a cursor if there may be more.
     Redriven(u32, Option<DeadPlace>),

@@ -1,6 +1,9 @@
 //! The fields of batches, messages and calls that follow their base layout: see [`crate::extension`].
 
-use serde::{Deserialize, Serialize};
+use std::fmt;
+
+use serde::de::{SeqAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::webhook::DeliveryState;
 
@@ -40,7 +43,7 @@ pub struct CallDetails {
     pub cached_input_tokens: u64,
     /// Output tokens spent on reasoning.
     pub reasoning_tokens: u64,
-    /// Whether the provider may have charged more than the reported cost, as after a timeout.
+    /// Whether the cost is an estimate, as after a timeout.
     pub is_cost_unknown: bool,
 }
 
@@ -88,15 +91,70 @@ impl ProgressDetails {
 
 /// The state machine's private state for a batch.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(from = "StoredState", into = "StoredState")]
 pub struct BatchState {
     /// When the batch expires, on the group's clock. Earlier expiry timers are stale.
     pub(crate) expires_ms: Option<i64>,
     /// The sum of the cost reservations of leased messages.
     pub(crate) reserved_micros: u64,
-    /// Cost that the batch's usage omits: retried attempts, and the reservations of calls with an unknown cost.
+    /// What counts towards the maximum beyond the batch's usage: the rest of the reservations of calls with an unknown cost.
     pub(crate) unreported_micros: u64,
     /// Set while a provider account rejects the batch's calls.
     pub(crate) trouble: Option<Trouble>,
+    /// The part of the batch's cost for which the providers have reported no usage.
+    pub(crate) estimated_micros: u64,
+}
+
+/// The layout of a [`BatchState`].
+#[derive(Deserialize, Serialize)]
+struct StoredState(Option<i64>, u64, u64, StoredEnd);
+
+/// The trouble and the estimated cost, after a byte with one bit for each that is present. Without an estimated cost,
+/// these are the bytes of an `Option<Trouble>`.
+struct StoredEnd(Option<Trouble>, u64);
+
+impl Serialize for StoredEnd {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match *self {
+            Self(trouble, 0) => trouble.serialize(serializer),
+            Self(None, micros) => (0b10_u8, micros).serialize(serializer),
+            Self(Some(trouble), micros) => (0b11_u8, trouble, micros).serialize(serializer),
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for StoredEnd {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        struct Fields;
+        impl<'de> Visitor<'de> for Fields {
+            type Value = StoredEnd;
+
+            fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+                formatter.write_str("a batch's trouble and estimated cost")
+            }
+
+            fn visit_seq<A: SeqAccess<'de>>(self, mut fields: A) -> Result<StoredEnd, A::Error> {
+                let present: u8 = fields.next_element()?.unwrap_or_default();
+                let trouble = if present & 0b01 == 0 { None } else { fields.next_element()? };
+                let micros = if present & 0b10 == 0 { None } else { fields.next_element()? };
+                Ok(StoredEnd(trouble, micros.unwrap_or_default()))
+            }
+        }
+        deserializer.deserialize_tuple(3, Fields)
+    }
+}
+
+impl From<BatchState> for StoredState {
+    fn from(state: BatchState) -> Self {
+        let end = StoredEnd(state.trouble, state.estimated_micros);
+        Self(state.expires_ms, state.reserved_micros, state.unreported_micros, end)
+    }
+}
+
+impl From<StoredState> for BatchState {
+    fn from(StoredState(expires_ms, reserved_micros, unreported_micros, end): StoredState) -> Self {
+        Self { expires_ms, reserved_micros, unreported_micros, trouble: end.0, estimated_micros: end.1 }
+    }
 }
 
 /// The probing state of a batch whose provider account rejects calls.

@@ -3,9 +3,9 @@
 //! These fields are marked `#[serde(skip)]`. They follow the record in a table, and the whole change or query result in
 //! a message between nodes.
 //!
-//! A group applies its entries by the *base rules* until its first [`Change::Extended`], and by the *extended rules* from
-//! then on. Neither the base rules nor the layouts can move to the migration. Each replica replays its own log from its
-//! own position, and must write the same records as a replica that applied those entries when they were proposed.
+//! A group applies its entries by the latest [`Rules`] that one of them has selected. Neither the earlier rules nor the
+//! layouts can move to the migration. Each replica replays its own log from its own position, and must write the same
+//! records as a replica that applied those entries when they were proposed.
 
 use serde::{Deserialize, Serialize};
 use tollgate_kv::{Extended, Extensible};
@@ -16,13 +16,29 @@ use crate::details::{BatchOptions, BatchState, CallDetails, MessageDetails, Mess
 use crate::message::{CallResult, MAX_UNEXTENDED_MESSAGE_BYTES, Message, MessagePhase};
 use crate::query::Found;
 use crate::queue::Queue;
+use crate::rules::Rules;
 use crate::webhook::Delivery;
 
 impl Change {
-    /// Returns the form to propose, which includes the change's extension and selects the extended rules if it needs them.
+    /// Returns the form to propose, which includes the change's extension and selects the current rules if it needs them.
+    #[must_use]
+    pub fn itemized(self) -> Self {
+        if self.uses_extension() { Self::Itemized(Box::new(Extended(self))) } else { self }
+    }
+
+    /// Like [`Change::itemized`], while a replica may know only the extended rules.
     #[must_use]
     pub fn extended(self) -> Self {
         if self.uses_extension() { Self::Extended(Box::new(Extended(self))) } else { self }
+    }
+
+    /// Returns the rules that the change selects.
+    pub(crate) fn rules(&self) -> Rules {
+        match self {
+            Self::Itemized(_) => Rules::Itemized,
+            Self::Extended(_) => Rules::Extended,
+            _ => Rules::Base,
+        }
     }
 
     fn uses_extension(&self) -> bool {
@@ -105,10 +121,7 @@ impl Extensible for CallResult {
     type Extension = CallDetails;
 
     fn extension(&self) -> Self::Extension {
-        match self {
-            Self::Succeeded(call, _) | Self::Failed { call, .. } => call.details,
-            Self::Postponed { .. } | Self::Waiting { .. } => CallDetails::default(),
-        }
+        self.call().map(|call| call.details).unwrap_or_default()
     }
 
     fn set_extension(&mut self, details: Self::Extension) {

@@ -137,9 +137,11 @@ pub(crate) fn report(transaction: &mut Transaction<'_>, reports: &[Report]) -> R
         let record = MessageRecord::leased(transaction.read(), report.message, report.lease)?;
         counts.push(record.is_some());
         if let Some(mut record) = record {
-            cost::settle(&mut record, &report.result);
+            cost::settle(transaction, &mut record, &report.result);
             trouble::note_report(transaction, &mut record.of, report)?;
             conclude(transaction, record, &report.result)?;
+        } else {
+            cost::settle_late(transaction, report)?;
         }
     }
     Ok(Applied::Reported(counts))
@@ -163,8 +165,12 @@ fn conclude(
         }
         CallResult::Failed { call, answer, retry_in_ms } => {
             let attempts = settings(transaction, &record)?.attempts;
+            if transaction.is_itemized {
+                record.message.lost_attempts += u32::from(call.is_lost());
+                record.message.attempts -= u32::from(call.is_interrupted());
+            }
             if let Some(retry_in_ms) = retry_in_ms.filter(|_| record.message.attempts < attempts) {
-                if transaction.is_extended {
+                if transaction.is_extended && !transaction.is_itemized {
                     cost::charge(&mut record, call.usage.cost_micros);
                 }
                 waiting::note(transaction, &mut record, if call.error.is_empty() { &call.class } else { &call.error });

@@ -50,6 +50,7 @@ mod ready;
 mod redriving;
 mod resuming;
 mod retention;
+mod rules;
 mod submitting;
 mod tables;
 mod tenant;

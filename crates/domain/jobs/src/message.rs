@@ -131,6 +131,30 @@ pub struct CallSummary {
     pub details: CallDetails,
 }
 
+const WORKER_LOST: &str = "worker_lost";
+const INTERRUPTED: &str = "interrupted";
+
+impl CallSummary {
+    /// Describes an attempt whose worker stopped before its report.
+    pub fn lost() -> Self {
+        let error = "the worker stopped while it was processing the message".to_owned();
+        Self { class: WORKER_LOST.to_owned(), error, ..Self::default() }
+    }
+
+    /// Describes a call that a shutdown has cancelled. It is billed, but uses no attempt.
+    pub fn interrupted() -> Self {
+        Self { class: INTERRUPTED.to_owned(), error: "a shutdown interrupted the call".to_owned(), ..Self::default() }
+    }
+
+    pub(crate) fn is_interrupted(&self) -> bool {
+        self.class == INTERRUPTED
+    }
+
+    pub(crate) fn is_lost(&self) -> bool {
+        self.class == WORKER_LOST
+    }
+}
+
 /// A worker's report on a leased message.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Report {
@@ -172,6 +196,16 @@ pub enum CallResult {
         /// A description for clients, such as the provider's error message.
         reason: String,
     },
+}
+
+impl CallResult {
+    /// Returns the call, unless the message only waits.
+    pub fn call(&self) -> Option<&CallSummary> {
+        match self {
+            Self::Succeeded(call, _) | Self::Failed { call, .. } => Some(call),
+            Self::Postponed { .. } | Self::Waiting { .. } => None,
+        }
+    }
 }
 
 /// Why a call must wait.

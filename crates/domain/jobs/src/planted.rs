@@ -39,4 +39,8 @@ tollgate_planted_bugs::planted! {
     ProviderBatchesChargedTwice = "provider-batches-charged-twice",
     /// A batch's cost omits the call of a message that was cancelled while it ran.
     CancelledCallsAreFree = "cancelled-calls-are-free",
+    /// A batch's cost omits an attempt that is retried.
+    RetriedCallsAreFree = "retried-calls-are-free",
+    /// A report that comes after its lease has ended is billed each time that it is sent.
+    LateCallsBilledTwice = "late-calls-billed-twice",
 }

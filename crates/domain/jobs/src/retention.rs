@@ -4,11 +4,11 @@ use tollgate_kv::{Key, StoreError, Table};
 
 use crate::batch::{BatchPhase, Progress};
 use crate::command::{Applied, Refusal};
-use crate::ids::{BatchId, MessageId};
+use crate::ids::{BatchId, MessageId, QueueName};
 use crate::keys;
 use crate::tables::{
-    ANSWERS, BATCHES, DEAD, DELIVERIES, DUE_DELIVERIES, LINGERING, MESSAGES, OPEN_BATCHES, OPTIONS, PAYLOADS, PROGRESS,
-    READY, THROTTLES,
+    ANSWERS, BATCHES, DEAD, DELIVERIES, DUE_DELIVERIES, KEPT_KEYS, LINGERING, MESSAGES, OPEN_BATCHES, OPTIONS,
+    PAYLOADS, PROGRESS, READY, SUBMISSIONS, Submission, THROTTLES, UNREPORTED,
 };
 use crate::timer::Timer;
 use crate::transaction::{BatchRecord, Transaction};
@@ -27,6 +27,7 @@ pub(crate) fn empty(transaction: &mut Transaction<'_>, batch: BatchId, endings: 
         record.progress.is_emptied = true;
         // The defaults can contain a system prompt.
         OPTIONS.remove(transaction.store, &batch)?;
+        forget_key(transaction, batch)?;
         record.save(transaction)?;
     }
     let is_done = sweep(transaction, &PAYLOADS, batch)? && sweep(transaction, &ANSWERS, batch)?;
@@ -39,9 +40,11 @@ pub(crate) fn remove(transaction: &mut Transaction<'_>, batch: BatchId, endings:
     // Hide the batch from clients now, because removal may take several log entries.
     if record.progress.phase != BatchPhase::Discarded {
         record.progress.phase = BatchPhase::Discarded;
+        forget_key(transaction, batch)?;
         record.save(transaction)?;
     }
     let is_done = sweep_deliveries(transaction, batch)?
+        && sweep(transaction, &UNREPORTED, batch)?
         && sweep(transaction, &PAYLOADS, batch)?
         && sweep(transaction, &ANSWERS, batch)?
         && sweep(transaction, &READY, batch)?
@@ -55,6 +58,25 @@ pub(crate) fn remove(transaction: &mut Transaction<'_>, batch: BatchId, endings:
     THROTTLES.remove(transaction.store, &batch)?;
     PROGRESS.remove(transaction.store, &batch)?;
     BATCHES.remove(transaction.store, &batch)
+}
+
+/// Forgets an idempotency key after its first day, unless its batch still has results.
+pub(crate) fn age_key(transaction: &mut Transaction<'_>, key: &(QueueName, String)) -> Result<(), StoreError> {
+    if transaction.is_itemized
+        && let Some(Submission { batch, .. }) = SUBMISSIONS.get(transaction.read(), key)?
+        && PROGRESS
+            .get(transaction.read(), &batch)?
+            .is_some_and(|progress| progress.is_visible() && !progress.is_emptied)
+    {
+        return KEPT_KEYS.put(transaction.store, &batch, key);
+    }
+    SUBMISSIONS.remove(transaction.store, key)
+}
+
+fn forget_key(transaction: &mut Transaction<'_>, batch: BatchId) -> Result<(), StoreError> {
+    let Some(key) = KEPT_KEYS.get(transaction.read(), &batch)? else { return Ok(()) };
+    KEPT_KEYS.remove(transaction.store, &batch)?;
+    SUBMISSIONS.remove(transaction.store, &key)
 }
 
 fn over(transaction: &Transaction<'_>, batch: BatchId, endings: u32) -> Result<Option<BatchRecord>, StoreError> {

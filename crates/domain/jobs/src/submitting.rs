@@ -20,7 +20,7 @@ use crate::{closing, keys, ready, retention, views};
 /// Idle time after which an upload counts as abandoned.
 const UPLOAD_PAUSE_MS: i64 = 60 * 60 * 1_000;
 
-/// Retention of an idempotency key.
+/// The least retention of an idempotency key.
 const KEY_LIFE_MS: i64 = 24 * 60 * 60 * 1_000;
 
 /// Creates a batch with its first messages.

@@ -88,6 +88,19 @@ pub(crate) const STUCK: Table<(QueueName, ProviderBatchId), String> = Table::new
 /// When a rate limit next admits a message of the batch, on the group's clock.
 pub(crate) const LINGERING: Table<BatchId, i64> = Table::new(39);
 
+/// The attempts whose lease ended before their report, by message and lease.
+pub(crate) const UNREPORTED: Table<(MessageId, u64), Unreported> = Table::new(40);
+/// The idempotency keys that have outlived their first day, by the batch whose results they last for.
+pub(crate) const KEPT_KEYS: Table<BatchId, (QueueName, String)> = Table::new(41);
+
+/// An attempt whose cost is not known yet.
+#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
+pub(crate) struct Unreported {
+    pub(crate) worker: WorkerId,
+    /// Its reservation, which counts towards the batch's maximum cost.
+    pub(crate) micros: u64,
+}
+
 /// Open messages and tokens of a tenant in a queue.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub(crate) struct Open {

@@ -136,7 +136,7 @@ impl Group {
 
     /// Makes a change, and checks the whole state after it.
     fn make(&mut self, change: Change) -> Applied {
-        let change = if self.replays_base_log { base_entry(change) } else { change.extended() };
+        let change = if self.replays_base_log { base_entry(change) } else { change.itemized() };
         self.index += 1;
         let time = Time { now_ms: self.now_ms, unix_ms: self.now_ms };
         let applied = apply(&mut self.store, self.index, &Command { time, change: change.clone() }).expect("memory");
@@ -558,7 +558,13 @@ fn a_submission_is_known_by_its_key_for_a_day() {
         assert_eq!(group.make(last), expected);
         assert_eq!(views::batch(&group.store, batch(4)), Ok(None));
     }
-    group.pass(DAY);
+
+    // The key lasts as long as the results.
+    group.pass(2 * DAY);
+    group.drain();
+    group.pass(7 * DAY - SECOND);
+    assert_eq!(group.submit_with(new_batch(5, "ann"), messages(1), key(7)), Applied::Submitted(batch(1)));
+    group.pass(SECOND);
     let mut submit = |number, digest| group.submit_with(new_batch(number, "ann"), messages(1), key(digest));
     assert_eq!(submit(5, 8), Applied::Submitted(batch(5)), "the key is forgotten");
 
@@ -595,7 +601,8 @@ fn a_batch_exists_when_its_last_message_has_come() {
     assert_eq!(group.lease(1, 9).len(), 6);
     assert_eq!(views::payload(&group.store, batch(1).message(3)), Ok(Bytes::from_static(b"why? not?")));
 
-    // An upload that is cut off leaves nothing.
+    // An upload that is cut off leaves nothing. The leases end first, because lost attempts leave a record.
+    group.pass(HOUR);
     let before = group.store.len();
     group.make(begin(2));
     group.pass(HOUR - SECOND);

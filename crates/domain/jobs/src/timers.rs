@@ -8,7 +8,7 @@ use tollgate_kv::{Read, StoreError};
 
 use crate::command::Applied;
 use crate::ids::BatchId;
-use crate::tables::{BATCHES, DUE_DELIVERIES, SUBMISSIONS, TIMERS};
+use crate::tables::{BATCHES, DUE_DELIVERIES, TIMERS};
 use crate::timer::{Timer, TimerKey};
 use crate::transaction::Transaction;
 use crate::{
@@ -44,7 +44,7 @@ fn serve(transaction: &mut Transaction<'_>, timer: Timer) -> Result<(), StoreErr
         Timer::Expire(batch) => closing::expire(transaction, batch),
         Timer::Finalize(batch) => closing::finalize(transaction, batch),
         Timer::Abandon(batch) => submitting::abandon(transaction, batch),
-        Timer::ForgetKey(queue, key) => SUBMISSIONS.remove(transaction.store, &(queue, key)),
+        Timer::ForgetKey(queue, key) => retention::age_key(transaction, &(queue, key)),
         Timer::LeaveKey(message) => keys::continue_leaving(transaction, message),
         Timer::LeaveKeys(batch, after) => keys::leave_all(transaction, batch, after),
         Timer::Empty(batch, endings) => retention::empty(transaction, batch, endings),

@@ -8,6 +8,7 @@ use crate::ids::{BatchId, MessageId, QueueName};
 use crate::message::{Lease, Message, MessagePhase};
 use crate::planted::Planted;
 use crate::queue::QueueLoad;
+use crate::rules::Rules;
 use crate::tables::{BATCHES, LOADS, MESSAGES, OPEN, Open, PROGRESS, TIMERS};
 use crate::timer::Timer;
 
@@ -19,6 +20,8 @@ pub(crate) struct Transaction<'a> {
     pub(crate) time: Time,
     /// Whether the extended rules apply. The base rules must never change: see [`crate::extension`].
     pub(crate) is_extended: bool,
+    /// Whether the itemized rules apply too.
+    pub(crate) is_itemized: bool,
     /// Number of records processed, used to defer excess work to the next entry.
     pub(crate) work: usize,
     /// The queue and cause of each batch that this entry has ended.
@@ -27,8 +30,9 @@ pub(crate) struct Transaction<'a> {
 }
 
 impl<'a> Transaction<'a> {
-    pub(crate) fn new(store: &'a mut dyn Store, index: u64, time: Time, is_extended: bool) -> Self {
-        Self { store, index, time, is_extended, work: 0, finalized: Vec::new(), timers: 0 }
+    pub(crate) fn new(store: &'a mut dyn Store, index: u64, time: Time, rules: Rules) -> Self {
+        let (is_extended, is_itemized) = (rules >= Rules::Extended, rules >= Rules::Itemized);
+        Self { store, index, time, is_extended, is_itemized, work: 0, finalized: Vec::new(), timers: 0 }
     }
 
     pub(crate) fn read(&self) -> &dyn Read {

@@ -11,7 +11,7 @@ use crate::queue::{Queue, Workers};
 use crate::tables::{ENDED_WORKERS, LEASED, QUEUES, WORKER_LOGS, WORKERS, WorkerLease};
 use crate::timer::Timer;
 use crate::transaction::{MessageRecord, Transaction};
-use crate::{closing, waiting};
+use crate::{closing, cost, waiting};
 
 /// Time without a heartbeat after which a worker counts as lost.
 pub const WORKER_LEASE_MS: i64 = 60_000;
@@ -95,12 +95,8 @@ fn take_back(transaction: &mut Transaction<'_>, worker: WorkerId) -> Result<(), 
             LEASED.remove(transaction.store, &(worker, id))?;
             continue;
         };
-        let call = CallSummary {
-            class: "worker_lost".to_owned(),
-            error: "the worker stopped while it was processing the message".to_owned(),
-            ..CallSummary::default()
-        };
-        let attempts = settings(transaction, &record)?.attempts;
+        let (call, attempts) = (CallSummary::lost(), settings(transaction, &record)?.attempts);
+        cost::await_report(transaction, &record)?;
         record.message.lost_attempts += 1;
         if record.message.attempts < attempts {
             record.message.attempts -= u32::from(Planted::LostLeasesAreFree.is_made());

@@ -9,10 +9,8 @@ use serde_json::value::RawValue;
 
 use crate::audio::audio_seconds;
 use crate::model_spec::{Factors, MILLION, scale};
+use crate::searches::{USUAL_SEARCHES, bounds};
 use crate::{CallBody, ModelSpec, Operation, PriceOverride, ServiceTier, Usage};
-
-/// Web searches reserved for a request that does not limit them.
-const ASSUMED_SEARCHES: u64 = 5;
 
 /// A rerank search unit covers this many documents.
 const DOCUMENTS_PER_UNIT: u64 = 100;
@@ -177,6 +175,18 @@ impl Tariff {
         Self { tier: ServiceTier::Batch, ..self }
     }
 
+    /// Returns the fee of a web search and the most searches, if the request allows any.
+    pub fn searches(&self) -> Option<(u64, u64)> {
+        if let Metered::Searches { each, at_most: at_most @ 1.. } = self.metered { Some((each, at_most)) } else { None }
+    }
+
+    /// Counts the web searches again, after their bound has changed.
+    pub fn recount_searches(&mut self, body: &CallBody) {
+        if let Metered::Searches { at_most, .. } = &mut self.metered {
+            *at_most = searches(body);
+        }
+    }
+
     /// Returns the cost of a served call, rounded up to a millionth of a dollar.
     pub fn cost(&self, mut usage: Usage) -> u64 {
         if usage.is_total_only && self.output.text > self.input.text {
@@ -298,11 +308,7 @@ fn searches(body: &CallBody) -> u64 {
     if !searchable(body, "tools").contains("\"web_search") {
         return 0;
     }
-    let tools: Vec<Value> = body.field("tools").unwrap_or_default();
-    let searching =
-        tools.iter().filter(|tool| tool["type"].as_str().is_some_and(|kind| kind.starts_with("web_search")));
-    let default = body.field("max_tool_calls").unwrap_or(ASSUMED_SEARCHES);
-    searching.map(|tool| tool["max_uses"].as_u64().unwrap_or(default)).fold(0, u64::saturating_add)
+    bounds(body).into_iter().map(|bound| bound.unwrap_or(USUAL_SEARCHES)).fold(0, u64::saturating_add)
 }
 
 #[cfg(test)]

@@ -30,8 +30,8 @@ pub struct Llm {
     pub retention: Duration,
     /// Whether to add a `max_tokens` that fits the remaining budget to a call that has none. Default: `true`.
     pub cap_output: bool,
-    /// The output cap under a budget if the call has no `max_tokens` and the model's maximum is unknown, 16 to
-    /// 10,000,000. Default: `4096`.
+    /// The lowest `max_tokens` that Tollgate adds to a call if its budget can pay for that, 16 to 10,000,000. Provider batches
+    /// and translations also use it if the model's maximum is unknown. Default: `4096`.
     pub default_max_tokens: u64,
     /// Whether to read a response to its end after the client disconnects, so that budgets are charged its actual
     /// usage. Default: `true`.

@@ -52,6 +52,9 @@ const ADMIN_SOCKET: &str = "admin.sock";
 /// Subdirectory of the data directory for LLM call records.
 pub(crate) const CALLS: &str = "llm-calls";
 
+/// The data subdirectory for the journals of LLM calls and batch messages in flight.
+pub(crate) const JOURNALS: &str = "in-flight";
+
 /// Runs a node.
 #[derive(Args, Debug, Default)]
 #[command(after_help = "Examples:
@@ -255,7 +258,7 @@ fn answers(
     let options = proxy_options(config, spans(config, clock)?);
     let llm = LlmProxy::new(Arc::new(api_service), Arc::clone(clock), Arc::new(OsEntropy), options)?;
     let llm = Arc::new(llm);
-    let jobs = JobService::new(Arc::clone(&llm), batch_notifier(config)?, &config.data);
+    let jobs = JobService::new(Arc::clone(&llm), batch_notifier(config)?, &config.data, config.jobs.max_in_flight);
     Ok((Api::new(Arc::clone(&llm), jobs, browser_policy(config), trusted_proxies(config), &config.forward_auth), llm))
 }
 
@@ -285,6 +288,7 @@ fn proxy_options(config: &Config, spans: Option<Arc<Spans>>) -> ProxyOptions {
         stream_idle_timeout: llm.stream_idle_timeout,
         spans,
         records: RecordOptions { folder: config.data.join(CALLS), retention: llm.retention },
+        journals: config.data.join(JOURNALS),
     }
 }
 

@@ -168,7 +168,7 @@ pub(crate) fn settle_problem(error: &SettleReservationError) -> Problem {
         SettleReservationError::Unknown => (StatusCode::NOT_FOUND, "reservation".to_owned()),
         SettleReservationError::AlreadySettled => (StatusCode::CONFLICT, "reservation".to_owned()),
         SettleReservationError::Expired => (StatusCode::GONE, "reservation".to_owned()),
-        SettleReservationError::TooMuchDebt { unit, .. } | SettleReservationError::NothingReserved { unit } => {
+        SettleReservationError::NothingReserved { unit } => {
             (StatusCode::UNPROCESSABLE_ENTITY, field_of_unit("actual", unit))
         }
         SettleReservationError::Unavailable => (StatusCode::SERVICE_UNAVAILABLE, "reservation".to_owned()),

@@ -116,7 +116,6 @@ impl From<SettleReservationError> for CommandError {
             SettleReservationError::Unknown
             | SettleReservationError::AlreadySettled
             | SettleReservationError::Expired
-            | SettleReservationError::TooMuchDebt { .. }
             | SettleReservationError::NothingReserved { .. } => Self::invalid(error),
             SettleReservationError::Unavailable => Self::unavailable(&error),
         }

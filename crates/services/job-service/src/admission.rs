@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use tollgate_api::{BatchEstimate, FieldError};
 use tollgate_jobs::{NewBatch, QueueSettings};
-use tollgate_llm_proxy::{LlmProxy, Quote, RoundEstimate};
+use tollgate_llm_proxy::{BatchForecast, LlmProxy, Quote};
 use tollgate_node::Node;
 
 use crate::conversation::request;
 use crate::defaults::{Defaults, check_parameters, uses_batch_api};
 use crate::message::RawMessage;
-use crate::quote::{add_to_rounds, check_model, quote};
+use crate::quote::{add_to_forecast, check_model, destination_of, quote};
 
 /// Maximum number of remembered targets. Any others are checked for each message.
 const MAX_TARGETS: usize = 256;
@@ -31,10 +31,12 @@ struct Target {
 pub(crate) struct Admission {
     pub(crate) settings: QueueSettings,
     checked: BTreeSet<Target>,
+    /// The latest model that a message has named, and what serves it.
+    last_destination: (String, Option<String>),
     /// The totals so far, in a dry run.
     pub(crate) estimate: Option<BatchEstimate>,
-    /// Present in a dry run for a queue with `batch_api`.
-    pub(crate) rounds: Option<RoundEstimate>,
+    /// Present in a dry run.
+    pub(crate) forecast: Option<BatchForecast>,
 }
 
 impl Admission {
@@ -48,8 +50,8 @@ impl Admission {
             batch_api_max_cost_micros: Some(0),
             ..BatchEstimate::default()
         });
-        let rounds = (is_dry_run && uses_batch_api(&settings)).then(|| RoundEstimate::new(Arc::clone(proxy)));
-        Self { settings, checked: BTreeSet::new(), estimate, rounds }
+        let forecast = is_dry_run.then(|| BatchForecast::new(Arc::clone(proxy), uses_batch_api(&settings)));
+        Self { settings, checked: BTreeSet::new(), last_destination: Default::default(), estimate, forecast }
     }
 
     /// Whether the queue has a system prompt or parameters.
@@ -58,10 +60,20 @@ impl Admission {
         defaults.system_prompt.is_some() || !defaults.parameters.is_empty()
     }
 
+    /// Returns the route or provider that serves a message's own model. A node of the previous release could not read it.
+    pub(crate) fn destination_of(&mut self, node: &Node, message: &RawMessage) -> Option<String> {
+        let model = message.own_model().filter(|_| node.is_finalized())?;
+        if self.last_destination.0 != model {
+            let destination = destination_of(node, &model, &self.settings);
+            self.last_destination = (model, destination);
+        }
+        self.last_destination.1.clone()
+    }
+
     /// Checks that a provider serves the message and, if the batch has a maximum cost, that its model has a price.
     pub(crate) fn admit(&mut self, node: &Node, batch: &NewBatch, message: &RawMessage) -> Result<(), FieldError> {
-        let model = message.body_field("model").and_then(|model| model.parse()).or_else(|| message.model.clone());
-        let target = Target { url: message.url.clone(), model, is_prompt: message.prompt.is_some() };
+        let target =
+            Target { url: message.url.clone(), model: message.own_model(), is_prompt: message.prompt.is_some() };
         let is_checked = message.parameters.is_none() && self.checked.contains(&target);
         let has_max_cost = batch.options.max_cost_micros.is_some();
         let needs_quote = has_max_cost || self.estimate.is_some();
@@ -85,8 +97,8 @@ impl Admission {
             if let Some(estimate) = &mut self.estimate {
                 add(estimate, &quote, message);
             }
-            if let Some(rounds) = &mut self.rounds {
-                add_to_rounds(rounds, &request, batch, &self.settings);
+            if let Some(forecast) = &mut self.forecast {
+                add_to_forecast(forecast, &request, batch, &self.settings);
             }
         }
         Ok(())

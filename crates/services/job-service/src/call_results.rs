@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tollgate_api_service::NotDecided;
-use tollgate_jobs::{CallResult, CallSummary, WaitCause};
+use tollgate_jobs::{CallResult, CallSummary, Usage, WaitCause};
 use tollgate_llm::{Failure, ProviderError, RetryRules, usage_of_answer};
 use tollgate_llm_proxy::{CallCost, CallError, ClientResponse, ResponseBody};
 use tollgate_node::{AcquireError, Verdict};
@@ -172,15 +172,13 @@ pub(crate) fn with_cost(result: CallResult, cost: CallCost) -> CallResult {
             failure(CallSummary::default(), "provider", &reason, Some(wait_ms))
         }
         CallResult::Postponed { wait_ms, .. } => {
-            failure(CallSummary::default(), "internal", "a shutdown interrupted the call", Some(wait_ms))
+            CallResult::Failed { call: CallSummary::interrupted(), answer: Bytes::new(), retry_in_ms: Some(wait_ms) }
         }
         ended => ended,
     };
     if let CallResult::Succeeded(call, _) | CallResult::Failed { call, .. } = &mut result {
-        // An estimate can exceed the reserved worst case.
-        let most = cost.known_micros.saturating_add(cost.unknown_micros);
-        call.usage.cost_micros = call.usage.cost_micros.clamp(cost.known_micros, most);
-        call.details.is_cost_unknown = cost.unknown_micros > 0;
+        let CallCost { input_tokens, output_tokens, cost_micros, is_estimated } = cost;
+        (call.usage, call.details.is_cost_unknown) = (Usage { input_tokens, output_tokens, cost_micros }, is_estimated);
     }
     result
 }

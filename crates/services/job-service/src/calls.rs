@@ -20,6 +20,7 @@ use tollgate_telemetry::{JobEvent, JobOutcome};
 
 use crate::call_results::{Attempt, failure, with_cost};
 use crate::conversation::{ProviderRequest, request};
+use crate::lost_attempts::OpenAttempts;
 use crate::message::RawMessage;
 use crate::quote::{QUEUE_LABEL, anonymous_call, missing_destination};
 
@@ -43,6 +44,7 @@ pub(crate) struct MessageCalls {
     pub(crate) entropy: Arc<dyn Entropy>,
     /// Allows one message at a time to wait for [`LONG_LIMIT_WAIT`].
     pub(crate) long_wait: Semaphore,
+    pub(crate) open_attempts: OpenAttempts,
 }
 
 impl MessageCalls {
@@ -61,8 +63,9 @@ impl MessageCalls {
         };
         let (limit_wait, _long_wait) = self.limit_wait(task);
         let (call, max_cost) = (self.call(task, &request, limit_wait), self.max_cost(task));
+        let (observer, on_commit) = self.open_attempts.follow(task);
         let CallOutcome { response, cost, waited } =
-            Box::pin(self.proxy.call_within(&call, max_cost.as_ref().map(|limit| limit as _))).await;
+            Box::pin(self.proxy.call_within(&call, max_cost.as_ref().map(|limit| limit as _), observer)).await;
 
         let took_ms = ((self.clock.mono_ns() - began) / 1_000_000).max(0).cast_unsigned();
         let summary = CallSummary { model: request.fields.model.clone(), took_ms, ..CallSummary::default() };
@@ -70,7 +73,7 @@ impl MessageCalls {
             Ok(response) => attempt.answered(response, summary),
             Err(error) => attempt.failed(&error, summary, |provider| self.proxy.last_error_of(provider)),
         };
-        Called { result: with_cost(result, cost), limit_wait: waited }
+        Called { result: with_cost(result, cost), limit_wait: waited, on_commit }
     }
 
     pub(crate) fn attempt<'a>(&self, task: &'a Task) -> Attempt<'a> {
@@ -89,11 +92,12 @@ impl MessageCalls {
         attempt: &Attempt<'_>,
     ) -> Result<MessageRequest, Box<CallResult>> {
         let Task { settings, message: found, .. } = task;
-        if let Some(reason) = missing_destination(&self.proxy.api_service().node().catalog(), settings) {
-            return Err(attempt.account_trouble(&reason).into());
-        }
         let request = MessageRequest::of(found, settings)
             .map_err(|error| failure(CallSummary::default(), "invalid", &error, None))?;
+        if let Some(reason) = missing_destination(&self.proxy.api_service().node().catalog(), settings, &request.fields)
+        {
+            return Err(attempt.account_trouble(&reason).into());
+        }
         match self.proxy.check_job_key(&found.tenant, &found.labels) {
             Ok(()) => Ok(request),
             Err(error) => {

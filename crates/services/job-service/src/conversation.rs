@@ -22,6 +22,8 @@ pub(crate) struct ProviderRequest {
     pub(crate) operation: Operation,
     /// The body's model, prefixed with the queue's route if it has one.
     pub(crate) model: String,
+    /// The route or provider that served the model when it was chosen, if that is known.
+    pub(crate) destination: Option<String>,
     pub(crate) body: RawObject,
     pub(crate) headers: Vec<(&'static str, String)>,
     /// Whether to use each provider's own API format, even if the route does not translate.
@@ -67,7 +69,7 @@ pub(crate) fn request(
 ) -> Result<ProviderRequest, FieldError> {
     let operation = operation_of(message.url.as_deref())?;
     let mut batch = Defaults::decode(batch_defaults)?;
-    let model = model_of(message, &batch, settings)?;
+    let (model, destination) = model_of(message, &batch, settings)?;
 
     let mut body = message.body.clone().unwrap_or_default();
     body.insert("model", RawJson::of(&model));
@@ -95,7 +97,7 @@ pub(crate) fn request(
     let has = |name: &&str| body.get(name).is_some();
     let translates = message.body.is_none() && IGNORED_BY_ANTHROPIC.iter().any(has)
         || message.url.is_none() && ["reasoning_effort", "response_format"].iter().any(has);
-    Ok(ProviderRequest { operation, model, body, headers, translates })
+    Ok(ProviderRequest { operation, model, destination, body, headers, translates })
 }
 
 /// Rewrites a message's `messages` or `params` as a `body`. Like a prompt, a conversation
@@ -139,15 +141,27 @@ pub(crate) fn to_body(
     Ok(())
 }
 
-fn model_of(message: &RawMessage, batch: &Defaults, settings: &QueueSettings) -> Result<String, FieldError> {
-    let of_body = message.body_field("model").and_then(RawJson::parse::<String>);
-    let model = [&of_body, &message.model, &batch.model].into_iter().flatten().next().unwrap_or(&settings.model);
-    match (settings.route.as_str(), model.as_str()) {
-        ("", "") => Err(FieldError::new("model", "is missing, and the queue has neither a model nor a route")),
-        ("", model) => Ok(model.to_owned()),
-        (route, "") => Ok(route.to_owned()),
-        (route, model) => Ok(format!("{route}/{model}")),
-    }
+/// Returns the model of the first level that has one, with the destination that it had there.
+fn model_of(
+    message: &RawMessage,
+    batch: &Defaults,
+    settings: &QueueSettings,
+) -> Result<(String, Option<String>), FieldError> {
+    let (model, destination) = match (message.own_model(), &batch.model) {
+        (Some(model), _) => (model, message.destination.clone()),
+        (None, Some(model)) => (model.clone(), batch.destination.clone()),
+        (None, None) => match batch.inherited_destination.clone().filter(|(model, _)| *model == settings.model) {
+            Some((model, destination)) => (model, Some(destination)),
+            None => (settings.model.clone(), Defaults::decode(&settings.defaults)?.destination),
+        },
+    };
+    let model = match (settings.route.as_str(), model.as_str()) {
+        ("", "") => return Err(FieldError::new("model", "is missing, and the queue has neither a model nor a route")),
+        ("", _) => model,
+        (route, "") => route.to_owned(),
+        (route, model) => format!("{route}/{model}"),
+    };
+    Ok((model, destination))
 }
 
 #[derive(Serialize)]

@@ -16,6 +16,12 @@ const MAX_BYTES: usize = 128 << 10;
 pub(crate) struct Defaults {
     /// A batch's model. A queue has its model in its settings.
     pub(crate) model: Option<String>,
+    /// The route or provider that served the model when it was set.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) destination: Option<String>,
+    /// For a batch without a model: its queue's model at the submission, and what served that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) inherited_destination: Option<(String, String)>,
     pub(crate) system_prompt: Option<String>,
     pub(crate) parameters: RawObject,
     pub(crate) headers: BTreeMap<String, String>,

@@ -90,6 +90,7 @@ pub(crate) fn batch(batch: &Batch, progress: &Progress) -> BatchAnswer {
         cached_input_tokens: details.cached_input_tokens,
         reasoning_tokens: details.reasoning_tokens,
         cost_micros: progress.usage.cost_micros,
+        estimated_cost_micros: progress.estimated_micros(),
         max_cost_micros: details.max_cost_micros,
         created_at: time(batch.created_unix_ms),
         ended_at: progress.ended_unix_ms.map(time),

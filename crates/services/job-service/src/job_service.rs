@@ -12,6 +12,7 @@ use tollgate_api::{
     FieldError, QueueAnswer, QueueChange, RedriveRequest, WorkerAnswer, WorkerList, WorkerLog, WorkerLogLine,
 };
 use tollgate_api_service::{ApiService, Permissions};
+use tollgate_job_workers::slow_queue_share;
 use tollgate_jobs::query::{Found, Query};
 use tollgate_jobs::{
     Applied, Change, LogLine, Queue, QueueLoad, QueueName, QueuePhase, QueueSettings, Redrive, Refusal, Selection,
@@ -24,6 +25,7 @@ use tollgate_notify::BatchNotifier;
 use self::batches::{batch_id, message_id};
 pub use self::submitting::Submitted;
 use crate::error::JobRequestError;
+use crate::quote::destination_of;
 use crate::webhooks::cluster_secret;
 use crate::{documents, queue_settings};
 
@@ -38,6 +40,8 @@ pub struct JobService {
     notifier: BatchNotifier,
     /// The directory that buffers uploads too large for memory.
     folder: Arc<Path>,
+    /// The most concurrent calls of this node's workers.
+    max_in_flight: u32,
     /// The caller's permissions. Other tenants' batches are invisible.
     permissions: Permissions,
 }
@@ -45,9 +49,9 @@ pub struct JobService {
 impl JobService {
     /// Creates the entry point for a node. `notifier` validates webhook URLs, and `folder` buffers uploads that are too
     /// large for memory.
-    pub fn new(proxy: Arc<LlmProxy>, notifier: BatchNotifier, folder: &Path) -> Self {
+    pub fn new(proxy: Arc<LlmProxy>, notifier: BatchNotifier, folder: &Path, max_in_flight: u32) -> Self {
         let api_service = Arc::clone(proxy.api_service());
-        Self { proxy, api_service, notifier, folder: folder.into(), permissions: Permissions::default() }
+        Self { proxy, api_service, notifier, folder: folder.into(), max_in_flight, permissions: Permissions::default() }
     }
 
     /// The folder for uploads that are too large for memory.
@@ -127,7 +131,9 @@ impl JobService {
             Some(place) => {
                 Err(FieldError::new(format!("providers[{place}]"), "is not a known provider; see `tollgate providers`"))
             }
-            None => queue_settings::changed(settings, change),
+            None => queue_settings::changed(settings, change, |changed| {
+                destination_of(self.node(), &changed.model, changed)
+            }),
         }
     }
 
@@ -259,7 +265,8 @@ impl JobService {
         let group = self.node().jobs().group_of(&queue_name(queue)?)?;
         let mut workers = self.workers_of(group).await?;
         workers.retain(|worker| worker.queue == queue);
-        Ok(WorkerList { wanted, workers })
+        let (max_in_flight, max_slow_in_flight) = (self.max_in_flight, slow_queue_share(self.max_in_flight));
+        Ok(WorkerList { wanted, max_in_flight, max_slow_in_flight, workers })
     }
 
     /// Returns a worker.

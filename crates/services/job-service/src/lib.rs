@@ -15,6 +15,7 @@ mod documents;
 mod error;
 mod export;
 mod job_service;
+mod lost_attempts;
 mod message;
 mod message_filter;
 mod message_result;

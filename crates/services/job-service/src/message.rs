@@ -55,9 +55,17 @@ pub struct RawMessage {
     /// The text of each input column, if the message is a row of a table.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub cells: Vec<String>,
+    /// The route or provider that served the message's own model at its submission.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub destination: Option<String>,
 }
 
 impl RawMessage {
+    /// Returns the model that the message names itself.
+    pub(crate) fn own_model(&self) -> Option<String> {
+        self.body_field("model").and_then(RawJson::parse).or_else(|| self.model.clone())
+    }
+
     /// Returns a field of the body, unless it is absent or null.
     pub fn body_field(&self, name: &str) -> Option<&RawJson> {
         self.body.as_ref()?.get(name).filter(|value| !value.is_null())

@@ -248,14 +248,12 @@ impl Provider {
             Ok(response) => ATTEMPT.answered(response, summary),
             Err(error) => ATTEMPT.failed(&error, summary, |_| None),
         };
-        let known_micros = amount.map_or(0, |amount| amount.cost_micros);
-        let mut result = with_cost(result, CallCost { known_micros, unknown_micros: 0 });
+        let SpendAmount { input_tokens, output_tokens, cost_micros, cached_input_tokens, estimated_calls, .. } =
+            amount.unwrap_or_default();
+        let cost = CallCost { input_tokens, output_tokens, cost_micros, is_estimated: estimated_calls > 0 };
+        let mut result = with_cost(result, cost);
         if let CallResult::Succeeded(call, _) | CallResult::Failed { call, .. } = &mut result {
-            let SpendAmount { input_tokens, output_tokens, cost_micros, cached_input_tokens, estimated_calls, .. } =
-                amount.unwrap_or_default();
-            call.usage = Usage { input_tokens, output_tokens, cost_micros };
-            (call.details.cached_input_tokens, call.details.is_cost_unknown) =
-                (cached_input_tokens, estimated_calls > 0);
+            call.details.cached_input_tokens = cached_input_tokens;
         }
         result
     }

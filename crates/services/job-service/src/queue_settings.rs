@@ -9,8 +9,12 @@ use crate::documents::time;
 
 const HOUR_MS: i64 = 60 * 60 * 1_000;
 
-/// Applies a change to a queue's settings.
-pub(crate) fn changed(settings: QueueSettings, change: &QueueChange) -> Result<QueueSettings, FieldError> {
+/// Applies a change to a queue's settings. `destination_of` looks up what serves the queue's model now.
+pub(crate) fn changed(
+    settings: QueueSettings,
+    change: &QueueChange,
+    destination_of: impl FnOnce(&QueueSettings) -> Option<String>,
+) -> Result<QueueSettings, FieldError> {
     change.validate()?;
     let mut settings = settings;
     if let Some(route) = &change.route {
@@ -59,6 +63,8 @@ pub(crate) fn changed(settings: QueueSettings, change: &QueueChange) -> Result<Q
     }
     defaults.system_prompt = change.system_prompt.clone().or(defaults.system_prompt).filter(|text| !text.is_empty());
     defaults.batch_api = change.batch_api.unwrap_or(defaults.batch_api);
+    defaults.destination =
+        defaults.destination.filter(|_| change.model.is_none()).or_else(|| destination_of(&settings));
     settings.defaults = defaults.encode(&[])?;
     Ok(settings)
 }

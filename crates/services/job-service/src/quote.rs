@@ -6,11 +6,11 @@ use std::time::Duration;
 use tollgate_api::{FieldError, Labels};
 use tollgate_jobs::{NewBatch, QueueName, QueueSettings, tenant_prefix};
 use tollgate_llm::{CacheControl, Catalog};
-use tollgate_llm_proxy::{Attempts, Call, Quote, RoundEstimate, check_batch_api, check_destination};
+use tollgate_llm_proxy::{Attempts, BatchForecast, Call, Quote, check_batch_api, check_destination};
 use tollgate_node::Node;
 
 use crate::conversation::ProviderRequest;
-use crate::defaults::uses_batch_api;
+use crate::defaults::{Defaults, uses_batch_api};
 
 /// The label that holds a call's queue name.
 pub(crate) const QUEUE_LABEL: &str = "queue";
@@ -24,7 +24,7 @@ pub(crate) fn check_model(
     labels: &BTreeMap<String, String>,
 ) -> Result<(), FieldError> {
     let catalog = node.catalog();
-    if let Some(problem) = missing_destination(&catalog, settings) {
+    if let Some(problem) = missing_destination(&catalog, settings, request) {
         return Err(FieldError::new("model", problem));
     }
     let is_batched = uses_batch_api(settings);
@@ -53,9 +53,9 @@ pub(crate) fn quote(node: &Node, request: &ProviderRequest, queue: &QueueName, s
     tollgate_llm_proxy::quote(&node.catalog(), &call).unwrap_or(free)
 }
 
-/// Adds a request to an estimate, in the name of the token that submits it.
-pub(crate) fn add_to_rounds(
-    rounds: &mut RoundEstimate,
+/// Adds a request to a forecast, in the name of the token that submits it.
+pub(crate) fn add_to_forecast(
+    forecast: &mut BatchForecast,
     request: &ProviderRequest,
     batch: &NewBatch,
     settings: &QueueSettings,
@@ -65,19 +65,52 @@ pub(crate) fn add_to_rounds(
     let prefix = tenant_prefix(&batch.tenant).to_owned();
 
     // An invalid request is never sent.
-    drop(rounds.add(&Call {
+    drop(forecast.add(&Call {
         prefix,
         labels,
         ..anonymous_call(request, &body, &batch.queue, settings, Duration::ZERO)
     }));
 }
 
-/// Describes a queue's deleted route or providers. Its messages must not reach a provider that accepts any model.
+/// Returns the route or provider that the name of a `model` selects now, unless the queue selects its own.
+pub(crate) fn destination_of(node: &Node, model: &str, settings: &QueueSettings) -> Option<String> {
+    let is_by_name = !model.is_empty() && settings.route.is_empty() && settings.providers.is_empty();
+    is_by_name.then(|| node.catalog().resolve(model).ok()).flatten().map(|resolved| resolved.route)
+}
+
+/// Notes in a batch's defaults what serves its model, or else its queue's.
+pub(crate) fn with_destination(node: &Node, mut batch: Defaults, settings: &QueueSettings) -> Defaults {
+    let of_queue = Defaults::decode(&settings.defaults).unwrap_or_default().destination;
+    if let Some(model) = &batch.model {
+        batch.destination = destination_of(node, model, settings);
+    } else if of_queue.is_none_or(|name| is_served(&node.catalog(), &name)) {
+        let destination = destination_of(node, &settings.model, settings);
+        batch.inherited_destination = destination.map(|name| (settings.model.clone(), name));
+    }
+    batch
+}
+
+/// Returns whether a name is that of a provider, or of a route that has one.
+fn is_served(catalog: &Catalog, name: &str) -> bool {
+    catalog.provider(name).is_some() || catalog.routes().get(name).is_some_and(|route| !route.providers.is_empty())
+}
+
+/// Describes a request's deleted route or providers. It must not reach another provider that accepts its model.
 pub(crate) fn missing_destination(
     catalog: &Catalog,
     QueueSettings { route, providers, .. }: &QueueSettings,
+    ProviderRequest { model, destination, .. }: &ProviderRequest,
 ) -> Option<String> {
     let exists = |id: &String| catalog.providers().contains_key(id);
+    if let Some(name) = destination.as_ref().filter(|name| !is_served(catalog, name))
+        && route.is_empty()
+        && providers.is_empty()
+    {
+        return Some(format!(
+            "`{name}` served the model `{model}`, but was removed; add a provider or route with that name, \
+             or give the queue another model or a route"
+        ));
+    }
     if !route.is_empty() && !exists(route) && !catalog.routes().contains_key(route) {
         return Some(format!("the queue's route `{route}` does not exist"));
     }

@@ -11,7 +11,7 @@ use tollgate_jobs::{
     NewMessage, Refusal,
 };
 use tollgate_llm::text_bytes;
-use tollgate_llm_proxy::Rounds;
+use tollgate_llm_proxy::Forecast;
 use tollgate_node::Node;
 
 use crate::admission::Admission;
@@ -66,6 +66,8 @@ pub(crate) struct UploadRules {
     pub(crate) admission: Admission,
     /// Whether the batch has a system prompt.
     pub(crate) has_system_prompt: bool,
+    /// The size of the batch's settings that each message inherits.
+    pub(crate) inherited_bytes: usize,
     /// Whether invalid lines are skipped.
     pub(crate) skips_invalid: bool,
     /// If set, every message must use this API path and have a unique `custom_id`.
@@ -184,6 +186,12 @@ impl Upload {
         if !message.cells.is_empty() && self.batch.options.columns.is_empty() {
             return Err(FieldError::new("cells", "is reserved for the rows of a table: use `supportive_variable`"));
         }
+        if message.destination.is_some() {
+            return Err(FieldError::new(
+                "destination",
+                "is reserved: name a provider in `model`, as in `openai/gpt-4o`",
+            ));
+        }
         if let Some(endpoint) = &self.rules.endpoint {
             if message.url != Some(versioned(endpoint)) {
                 return Err(FieldError::new("url", format!("must be {endpoint}, the batch's endpoint")));
@@ -197,6 +205,7 @@ impl Upload {
         }
         let not_before_ms = documents::unix_ms(message.not_before.as_deref())?;
         message.priority = message.priority.or(self.rules.priority);
+        message.destination = self.rules.admission.destination_of(&self.node, &message);
         let payload = serde_json::to_vec(&message).expect("a message serializes to JSON");
         if payload.len() > MAX_MESSAGE_BYTES {
             let field = if message.body.is_some() { "body" } else { "prompt" };
@@ -213,7 +222,7 @@ impl Upload {
         }
         self.has_prompts |= takes_system_prompt;
         self.has_bodies |= message.body.is_some();
-        let tokens = estimated_tokens(&message, &payload, &self.batch.options.defaults);
+        let tokens = estimated_tokens(&message, &payload, self.rules.inherited_bytes);
         self.total_bytes += payload.len() as u64;
         self.waiting_bytes += payload.len();
         let new = NewMessage {
@@ -341,9 +350,11 @@ impl Upload {
         self.check_complete()?;
         self.check_size()?;
         let mut totals = self.rules.admission.estimate.take().expect("only a dry run is estimated");
-        if let Some(rounds) = self.rules.admission.rounds.take() {
-            let Rounds { count, least_cap } = rounds.predict(self.batch.options.max_cost_micros).await;
-            totals.batch_api_rounds = count;
+        let forecast = self.rules.admission.forecast.take().expect("a dry run has a forecast");
+        let Forecast { rounds, least_cap, warnings } = forecast.predict(self.batch.options.max_cost_micros).await;
+        totals.warnings = warnings;
+        if totals.uses_batch_api {
+            totals.batch_api_rounds = rounds;
             totals.notes.extend(least_cap.map(|tokens| {
                 format!("responses without `max_tokens` are capped to save rounds, at {tokens} tokens or more")
             }));
@@ -392,10 +403,10 @@ impl Upload {
 }
 
 /// Estimates a message's input tokens for quotas and fair scheduling. An image counts far less than its size.
-fn estimated_tokens(message: &RawMessage, payload: &[u8], batch_defaults: &str) -> u32 {
+fn estimated_tokens(message: &RawMessage, payload: &[u8], inherited_bytes: usize) -> u32 {
     let bytes = if message.body.is_some() { text_bytes(payload) } else { payload.len() };
     let unsent: usize = message.cells.iter().map(String::len).sum();
-    u32::try_from((bytes.saturating_sub(unsent) + batch_defaults.len()) / BYTES_PER_TOKEN).unwrap_or(u32::MAX).max(1)
+    u32::try_from((bytes.saturating_sub(unsent) + inherited_bytes) / BYTES_PER_TOKEN).unwrap_or(u32::MAX).max(1)
 }
 
 /// Discards an unfinished upload and releases its quota.

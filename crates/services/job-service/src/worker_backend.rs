@@ -14,6 +14,7 @@ use tollgate_notify::BatchNotifier;
 use tollgate_telemetry::{JobEvent, JobLoad};
 
 use crate::calls::MessageCalls;
+use crate::lost_attempts::OpenAttempts;
 use crate::provider_batches::ProxyBatchApi;
 use crate::webhooks;
 
@@ -28,8 +29,14 @@ pub fn start_workers(
 ) -> Arc<WorkerPool> {
     let (proxy, clock) = (Arc::clone(proxy), Arc::clone(clock));
     let node = Arc::clone(proxy.api_service().node());
-    let calls =
-        MessageCalls { proxy, clock: Arc::clone(&clock), entropy: Arc::clone(&entropy), long_wait: Semaphore::new(1) };
+    let open_attempts = OpenAttempts::start(&proxy, entropy.bits());
+    let calls = MessageCalls {
+        proxy,
+        open_attempts,
+        clock: Arc::clone(&clock),
+        entropy: Arc::clone(&entropy),
+        long_wait: Semaphore::new(1),
+    };
     WorkerPool::start(node, Arc::new(ProxyBackend { calls: Arc::new(calls), notifier }), clock, entropy, max_in_flight)
 }
 

@@ -25,18 +25,22 @@ pub struct Task {
     pub lease: u64,
 }
 
+/// An action that follows the commit of a report.
+pub type OnCommit = Box<dyn FnOnce() + Send + Sync>;
+
 /// The outcome of a [`Task`].
-#[derive(Debug)]
 pub struct Called {
     /// The result to report.
     pub result: CallResult,
     /// How long the call waited for its limits before it was sent.
     pub limit_wait: Duration,
+    /// Runs once the result is committed.
+    pub on_commit: OnCommit,
 }
 
 impl From<CallResult> for Called {
     fn from(result: CallResult) -> Self {
-        Self { result, limit_wait: Duration::ZERO }
+        Self { result, limit_wait: Duration::ZERO, on_commit: Box::new(|| ()) }
     }
 }
 

@@ -25,6 +25,12 @@ const QUICK: Duration = Duration::from_secs(1);
 /// Interval at which a queue that has reached its share checks for more capacity.
 const LOOK: Duration = Duration::from_secs(1);
 
+/// Returns how many of a node's `places` one queue can take while its calls are slow.
+pub fn slow_queue_share(places: u32) -> u32 {
+    let ratio = CALLS_FOR_FREE_PLACE as u32;
+    (places * ratio / (ratio + 1)).max(1)
+}
+
 /// One queue's in-flight calls, across all of its workers on this node.
 pub(crate) struct CallsInFlight {
     calls: Mutex<Calls>,
@@ -153,6 +159,11 @@ mod tests {
             queue.calls.lock().count
         });
         assert_eq!(taken.collect::<Vec<_>>(), [21, 7, 2, 1, 1, 0, 0, 0]);
+
+        for places in 1..=32 {
+            let queue = Arc::new(of_node(places as usize));
+            assert_eq!(Vec::from_iter(std::iter::from_fn(|| queue.try_enter())).len() as u32, slow_queue_share(places));
+        }
 
         // As soon as one has ended quickly, more may begin.
         hanging.clear();

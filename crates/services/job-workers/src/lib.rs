@@ -19,7 +19,8 @@ mod webhook_dispatcher;
 mod worker;
 mod worker_log;
 
-pub use backend::{Called, CompletionEvent, ObservedQueue, Task, WorkerBackend};
+pub use backend::{Called, CompletionEvent, ObservedQueue, OnCommit, Task, WorkerBackend};
 pub use batch_api::{BatchApi, BatchProvider, BatchStatus, Line, ListedBatch, MemberOf, PreparedMessage, Submission};
+pub use calls_in_flight::slow_queue_share;
 pub use contents::read_messages;
 pub use pool::WorkerPool;

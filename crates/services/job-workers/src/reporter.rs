@@ -1,18 +1,15 @@
 //! Batches worker reports into log entries and sends them to a job group's leader.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout_at};
-use tollgate_jobs::query::{Found, Query};
-use tollgate_jobs::{Applied, CallResult, Change, MessageId, Report, Usage, WorkerId};
+use tollgate_jobs::{CallResult, Change, Report, WorkerId};
 use tollgate_node::Node;
 
-use crate::backend::Called;
-use crate::calls_in_flight::CallInFlight;
+use crate::backend::{Called, OnCommit};
 
 /// Maximum reports per log entry.
 const REPORTS_AT_ONCE: usize = 200;
@@ -29,8 +26,8 @@ const PAUSE: Duration = Duration::from_millis(200);
 
 /// A message from a worker to its group's leader.
 pub(crate) enum FromWorker {
-    /// A report, the call slot that it holds until it is committed, and the time until which it can wait for others.
-    Report { report: Box<Report>, place: CallInFlight, due: Instant },
+    /// A report, what to do once it is committed, and the time until which it can wait for others.
+    Report { report: Box<Report>, on_commit: OnCommit, due: Instant },
     /// The worker has stopped, and its remaining messages must be released. Acknowledged after the commit.
     Ended(WorkerId, oneshot::Sender<()>),
 }
@@ -63,9 +60,9 @@ pub(crate) fn start(node: Arc<Node>, group: u8) -> mpsc::UnboundedSender<FromWor
             let mut buffer = ReportBuffer::new(&node, group);
             for message in said.drain(..) {
                 match message {
-                    FromWorker::Report { report, place, .. } => {
+                    FromWorker::Report { report, on_commit, .. } => {
                         buffer.push(*report).await;
-                        buffer.places.push(place);
+                        buffer.on_commit.push(on_commit);
                     }
                     FromWorker::Ended(worker, answer) => {
                         // Commit the worker's reports first, because ending it revokes its leases.
@@ -103,13 +100,13 @@ pub(crate) struct ReportBuffer<'a> {
     node: &'a Node,
     group: u8,
     reports: Vec<Report>,
-    places: Vec<CallInFlight>,
+    on_commit: Vec<OnCommit>,
     bytes: usize,
 }
 
 impl<'a> ReportBuffer<'a> {
     pub(crate) fn new(node: &'a Node, group: u8) -> Self {
-        Self { node, group, reports: Vec::new(), places: Vec::new(), bytes: 0 }
+        Self { node, group, reports: Vec::new(), on_commit: Vec::new(), bytes: 0 }
     }
 
     /// Adds a report. Commits the earlier ones if it does not fit in their entry.
@@ -126,37 +123,11 @@ impl<'a> ReportBuffer<'a> {
     /// Commits the reports, then releases their call slots.
     pub(crate) async fn commit(&mut self) {
         if !self.reports.is_empty() {
-            let billed: Vec<_> = self.reports.iter().map(billed).collect();
-            let change = Change::Report(std::mem::take(&mut self.reports));
-            if let Applied::Reported(accepted) = send(self.node, self.group, change).await {
-                let ignored = billed.into_iter().zip(accepted).filter(|(_, is_accepted)| !is_accepted);
-                self.bill_cancelled(ignored.filter_map(|(call, _)| call).collect()).await;
-            }
+            send(self.node, self.group, Change::Report(std::mem::take(&mut self.reports))).await;
         }
-        self.places.clear();
+        self.on_commit.drain(..).for_each(|action| action());
         self.bytes = 0;
     }
-
-    /// Adds the usage of ignored reports to their batches, if their messages were cancelled. Most have only lost their
-    /// lease, and need no entry.
-    async fn bill_cancelled(&self, mut calls: Vec<(MessageId, Usage)>) {
-        let jobs = self.node.jobs();
-        for batch in BTreeSet::from_iter(calls.iter().map(|(message, _)| message.batch)) {
-            if let Ok(Found::Batches(found)) = jobs.query(self.group, Query::Batch(batch)).await
-                && found.iter().all(|(_, progress)| progress.ended.cancelled == 0)
-            {
-                calls.retain(|(message, _)| message.batch != batch);
-            }
-        }
-        if !calls.is_empty() {
-            send(self.node, self.group, Change::BillCancelled(calls)).await;
-        }
-    }
-}
-
-fn billed(report: &Report) -> Option<(MessageId, Usage)> {
-    let (CallResult::Succeeded(call, _) | CallResult::Failed { call, .. }) = &report.result else { return None };
-    (call.usage != Usage::default()).then_some((report.message, call.usage))
 }
 
 fn answer_of(report: &mut Report) -> Option<&mut Bytes> {
@@ -180,10 +151,10 @@ async fn send_ahead(node: &Node, group: u8, report: &mut Report) {
 }
 
 /// Retries a change until it is committed. Dropping it would leave the messages leased for the worker's lifetime.
-async fn send(node: &Node, group: u8, change: Change) -> Applied {
+async fn send(node: &Node, group: u8, change: Change) {
     loop {
         match node.jobs().change(group, change.clone()).await {
-            Ok(applied) => return applied,
+            Ok(_) => return,
             Err(error) => tracing::debug!(group, %error, "failed to commit worker reports; retrying"),
         }
         sleep(PAUSE).await;
@@ -205,8 +176,8 @@ mod tests {
             (succeeded(), 1_000, 50),
             (CallResult::Postponed { wait_ms: 0, is_limited: true }, 1_000, 0),
         ] {
-            let called = Called { result, limit_wait: Duration::from_millis(wait_ms) };
-            assert_eq!(linger(&called).as_millis(), expected_ms, "{called:?}");
+            let called = Called { limit_wait: Duration::from_millis(wait_ms), ..result.into() };
+            assert_eq!(linger(&called).as_millis(), expected_ms, "{:?} after {wait_ms} ms", called.result);
         }
     }
 

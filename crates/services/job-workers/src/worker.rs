@@ -218,7 +218,11 @@ impl WorkerContext {
     fn report(&self, group: u8, leased: LeasedMessage, called: Called, place: CallInFlight) {
         let due = Instant::now() + linger(&called);
         let report = Box::new(Report { message: leased.id, lease: leased.lease, result: called.result });
-        drop(self.reporters[usize::from(group)].send(FromWorker::Report { report, place, due }));
+        let on_commit = Box::new(move || {
+            (called.on_commit)();
+            drop(place);
+        });
+        drop(self.reporters[usize::from(group)].send(FromWorker::Report { report, on_commit, due }));
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use tokio::time::{Instant, timeout_at};
 use tollgate_api::MAX_LABEL_VALUE_BYTES;
-use tollgate_llm::{Candidate, Failure, ProviderError, ProviderKind};
+use tollgate_llm::{Candidate, Failure, ProviderError};
 use tollgate_upstreams::{CallReport, LaneName, PROVIDER_PREFIX, Tenant};
 
 use crate::added_cap::below_maximum;
@@ -14,6 +14,7 @@ use crate::breaker_permit::BreakerPermit;
 use crate::call::ACCOUNT_HEADERS;
 use crate::call_error::CallError;
 use crate::caller::Caller;
+use crate::cap_search::CapSearch;
 use crate::client_response::ClientResponse;
 use crate::cost_limit::reserve_cost;
 use crate::exchange::Exchange;
@@ -30,9 +31,6 @@ const REASONING_EFFORT: &str = "reasoning_effort";
 /// Settings that only some models take, besides [`SAMPLING`]. A model that the client did not choose does without them.
 const TUNING: [&str; 4] = [REASONING_EFFORT, "thinking", "reasoning", "verbosity"];
 
-/// A cap that Tollgate added is halved down to this while it exceeds the context window.
-const MIN_HALVED_CAP: u64 = 256;
-
 impl Caller {
     /// Calls a provider. If it rejects a field that Tollgate added or may omit, repeats the request without it.
     pub(crate) async fn attempt(
@@ -42,7 +40,9 @@ impl Caller {
     ) -> Result<ClientResponse, Failed> {
         let Candidate { provider, model, .. } = candidate;
         let key = |field: &'static str| [&provider.base_url, &model.name, field].map(str::as_bytes);
-        let (mut rejected, mut dropped, mut largest_cap) = (Vec::new(), Vec::<&str>::new(), u64::MAX);
+        let (mut rejected, mut dropped) = (Vec::new(), Vec::<&str>::new());
+        let is_uncapped = plan.body.max_output(plan.call.operation).is_none();
+        let mut caps = CapSearch::new(candidate, &self.rejected_fields, self.options.default_max_tokens, is_uncapped);
         let mut is_reasoning_off = false;
         loop {
             let accepts = |field| !rejected.contains(&field) && !self.rejected_fields.contains(&key(field));
@@ -52,7 +52,7 @@ impl Caller {
             let mut prepared = Prepared::of(plan.call, plan.body, candidate, plan.translates)
                 .map_err(|error| Failed::new(Failure::Unfit, error))?;
             prepared.name_cap(plan.call, candidate, accepts(MAX_TOKENS));
-            prepared.largest_cap = largest_cap;
+            prepared.largest_cap = caps.largest;
             if is_reasoning_off {
                 prepared.body.to_mut().set(REASONING_EFFORT, &"none".into());
             }
@@ -64,21 +64,13 @@ impl Caller {
                     for field in rejected {
                         self.rejected_fields.insert(&key(field));
                     }
+                    caps.confirm();
                     return Ok(response);
                 }
                 Err(failed) => failed,
             };
 
             let Some(error) = failed.provider_error() else { return Err(failed) };
-
-            // Servers such as vLLM require the prompt and the cap together to fit in the context window.
-            if provider.kind == ProviderKind::OpenAiCompatible
-                && error.exceeds_context()
-                && let Some(cap) = prepared.cap.map(|cap| cap.min(largest_cap) / 2).filter(|cap| *cap >= MIN_HALVED_CAP)
-            {
-                largest_cap = cap;
-                continue;
-            }
 
             // The name of an Azure deployment does not show that its model takes tools only without reasoning.
             let asks_for_none = error.rejects_field(REASONING_EFFORT) && error.summary().contains("'none'");
@@ -109,6 +101,9 @@ impl Caller {
             let is_cause = |field| is_own(field) && error.rejects_field(field);
             let Some((field, _)) = optional.into_iter().find(|(field, is_optional)| *is_optional && is_cause(*field))
             else {
+                if caps.lower(&prepared, error) {
+                    continue;
+                }
                 return Err(blame_substitute(failed, plan, &prepared));
             };
             rejected.push(field);

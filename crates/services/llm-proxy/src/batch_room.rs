@@ -10,10 +10,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::time::timeout;
-use tollgate_limiter::{Key, Limit, Matched};
+use tollgate_limiter::{Limit, Matched};
 use tollgate_llm::{Charge, Failure, leaves_room};
 use tollgate_node::Verdict;
 
+use crate::budget_reading::window_key;
 use crate::call_error::CallError;
 use crate::caller::Caller;
 use crate::rejection::Failed;
@@ -73,7 +74,7 @@ impl Caller {
             // Units pass from a call to its provider batch, so this order misses none.
             let measure = async || {
                 let in_calls = self.sharing.held(key).await;
-                let in_batches = self.held_by_batches(key).await.unwrap_or(u64::MAX);
+                let in_batches = self.held_by_batches(budget).await.unwrap_or(u64::MAX);
                 AtomicU64::new(free.saturating_add(in_calls).saturating_add(in_batches))
             };
 
@@ -85,8 +86,9 @@ impl Caller {
         BatchRoom(readings)
     }
 
-    /// Returns the units that provider batches hold in a bucket, or `None` if a job group does not respond.
-    pub(crate) async fn held_by_batches(&self, key: Key) -> Option<u64> {
+    /// Returns the units that provider batches hold in a bucket's window, or `None` if a job group does not respond.
+    pub(crate) async fn held_by_batches(&self, budget: &Matched) -> Option<u64> {
+        let key = window_key(&budget.limit, budget.bucket.key, self.now_ms());
         let held = timeout(QUERY_TIMEOUT, self.api_service.node().jobs().held_by_provider_batches(&[key])).await;
         held.ok()??.pop()
     }

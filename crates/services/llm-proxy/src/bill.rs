@@ -1,4 +1,5 @@
-//! The charge of one attempt. However the attempt ends, its budgets and the spend report get the same amount.
+//! The charge of one attempt. However the attempt ends, its budgets, its batch and the spend report get the same
+//! amount.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +18,8 @@ use tollgate_text::decimal_dollars;
 use crate::added_cap::CAP_HEADER;
 use crate::caller::Caller;
 use crate::follower::Follower;
+use crate::journal::JournalEntry;
+use crate::ledger::OpenSpend;
 use crate::plan::Plan;
 use crate::prepared::Prepared;
 use crate::reserved::Reserved;
@@ -69,6 +72,9 @@ pub(crate) struct Bill {
     at_ms: i64,
     /// `None` once the bill is settled.
     labels: Option<SpendLabels>,
+    /// The attempt's number in the trace, once it is sent.
+    number: Option<usize>,
+    journal_entry: JournalEntry<OpenSpend>,
 }
 
 impl Bill {
@@ -96,7 +102,28 @@ impl Bill {
             text_bytes: is_text.then(|| prepared.body.text_bytes()),
             at_ms,
             labels: Some(spend_labels(plan, candidate)),
+            number: None,
+            journal_entry: caller.ledger.journal.entry(),
         }
+    }
+
+    /// Notes that the request is about to be sent. From here on, it is charged even if it is cancelled or the node
+    /// crashes. `output` estimates its output tokens.
+    pub(crate) fn open(&mut self, output: u64) {
+        // A crash may come at any point of a stream.
+        self.spent = Spent::Unreported { partial: None, output: self.rates.amount.output, max_output: None };
+        self.note_amount();
+        self.spent = Spent::Unreported { partial: None, output, max_output: None };
+    }
+
+    /// Shows the current amount to the journal and the trace.
+    fn note_amount(&mut self) {
+        let amount = self.amount();
+        match amount.zip(self.labels.clone()) {
+            Some((amount, labels)) => self.journal_entry.set(&OpenSpend { at_ms: self.at_ms, labels, amount }),
+            None => self.journal_entry.remove(),
+        }
+        self.number = Some(self.trace.set_amount(self.number, amount.unwrap_or_default()));
     }
 
     /// Returns whether to read the response even if the client leaves. A budget would otherwise pay the worst case.
@@ -134,13 +161,35 @@ impl Bill {
     /// The amount for budgets and the spend report.
     fn charge(&self) -> Charge {
         let (Some(budgets), Spent::Unreported { partial, max_output, .. }) = (&self.budgets, self.spent) else {
-            return self.usage().map(|usage| self.priced(usage)).unwrap_or_default();
+            let charge = self.usage().map(|usage| self.priced(usage)).unwrap_or_default();
+
+            // An estimate can exceed the worst case.
+            let most = self.held_micros.filter(|_| self.is_estimated()).unwrap_or(u64::MAX);
+            return Charge { cost_micros: charge.cost_micros.min(most), ..charge };
         };
         let output = budgets.amount.output.min(max_output.unwrap_or(u64::MAX));
         match partial {
             Some(known) => self.priced(Usage { output: known.output.max(output), ..known }),
             None => Charge::at_most(budgets.amount.input, output, self.tariff.as_ref()),
         }
+    }
+
+    fn is_estimated(&self) -> bool {
+        matches!(self.spent, Spent::Unreported { .. })
+    }
+
+    /// The entry for the spend report, or `None` if the attempt costs no tokens.
+    fn amount(&self) -> Option<SpendAmount> {
+        let (usage, charge) = (self.usage()?, self.charge());
+        Some(SpendAmount {
+            calls: 1,
+            unpriced_calls: u64::from(self.tariff.is_none()),
+            estimated_calls: u64::from(self.is_estimated()),
+            input_tokens: charge.input,
+            cached_input_tokens: usage.cached_input,
+            output_tokens: charge.output,
+            cost_micros: charge.cost_micros,
+        })
     }
 
     /// The amount for rate limits.
@@ -174,7 +223,12 @@ impl Bill {
         let is_durable = self.is_open() && (self.budgets.is_some() || self.charge().cost_micros > 0);
         let settling = self.settle();
         if is_durable || settling.iter().any(Option::is_some) {
-            let flushed = futures::future::OptionFuture::from(is_durable.then(|| self.caller.ledger.flush()));
+            let flushed = async {
+                if is_durable {
+                    self.caller.ledger.flush().await;
+                }
+                self.journal_entry.remove();
+            };
             let [budgets, permits] = settling.map(futures::future::OptionFuture::from);
             let committed = futures::future::join3(budgets, permits, flushed);
             drop(timeout(COMMIT_WAIT, Box::pin(committed)).await);
@@ -192,29 +246,23 @@ impl Bill {
 
     /// Records the spend and starts the settlements, once. Returns the tasks that settle budgets or release permits.
     fn settle(&mut self) -> [Option<JoinHandle<()>>; 2] {
+        if self.is_open() {
+            self.note_amount();
+        }
         let (Some(labels), Ok(runtime)) = (self.labels.take(), Handle::try_current()) else { return [None, None] };
         let (charge, rate_charge, at_ms) = (self.charge(), self.rate_charge(), self.at_ms);
         if let (Spent::Reported(usage), Some(text_bytes)) = (self.spent, self.text_bytes) {
             self.caller.estimator.lock().learn(&labels.model, text_bytes, usage);
         }
         self.trace.charge(&charge);
-        if let Some(held_micros) = self.held_micros.filter(|_| !matches!(self.spent, Spent::Unreported { .. })) {
+        if let Some(held_micros) = self.held_micros.filter(|_| !self.is_estimated()) {
             self.trace.release(held_micros, &charge);
         }
         let requests = u64::from(!matches!(self.spent, Spent::Unsent));
         let permits = self.rates.start_settlement(&runtime, requests, rate_charge);
 
         let budgets = self.budgets.as_mut().and_then(|budgets| Some(runtime.spawn(budgets.settle(requests, charge)?)));
-        if let Some(usage) = self.usage() {
-            let amount = SpendAmount {
-                calls: 1,
-                unpriced_calls: u64::from(self.tariff.is_none()),
-                estimated_calls: u64::from(matches!(self.spent, Spent::Unreported { .. })),
-                input_tokens: charge.input,
-                cached_input_tokens: usage.cached_input,
-                output_tokens: charge.output,
-                cost_micros: charge.cost_micros,
-            };
+        if let Some(amount) = self.amount() {
             self.caller.ledger.record(at_ms, labels, amount);
         }
         [budgets, permits]
@@ -224,6 +272,7 @@ impl Bill {
 impl Drop for Bill {
     fn drop(&mut self) {
         self.settle();
+        self.journal_entry.remove();
     }
 }
 

@@ -19,6 +19,7 @@ use crate::prepared::Prepared;
 use crate::rejection::Failed;
 use crate::reserved::Reserved;
 use crate::reserving::undecided;
+use crate::search_bound::fit_searches;
 use crate::sizing::{Room, Sizing};
 
 /// Maximum reservation requests per attempt. Concurrent calls can take the remainder that a denial reported.
@@ -106,6 +107,10 @@ impl Caller {
         // The budget alert must also check the buckets of denied calls.
         drop(self.api_service.node().budget_holds().add(&request, &budgets, |_| 0));
 
+        fit_searches(plan, prepared, Some((self.api_service.node(), &budgets))).await;
+        if plan.may_assume_maximum(self.options.cap_output) {
+            prepared.assume_maximum();
+        }
         let sizing = self.sizing(plan, candidate, prepared, &budgets);
         let mut sizing = sizing.map_err(|error| Failed::new(Failure::Unfit, error))?;
         sizing.fit_capacities(&budgets).await?;
@@ -167,10 +172,9 @@ impl Caller {
             sizing.set_cap(usual_cap);
         } else if let Some(maximum) = prepared.spec.max_output
             && sizing.may_cap
-            && provider.kind == ProviderKind::OpenAiCompatible
+            && prepared.needs_explicit_maximum(provider.kind)
         {
-            // A self-hosted server does not know the maximum that was configured for its model.
-            sizing.set_cap(maximum.min(prepared.largest_cap));
+            sizing.set_cap(maximum);
         }
         Ok(sizing)
     }
@@ -187,6 +191,9 @@ impl Caller {
             let max_cost = if let Some(limit) = plan.cost_limit { limit.maximum().await } else { None };
             let halves = room.unspent().map(|(unit, unspent)| (unit, batch_room(unspent)));
             sizing.share(halves.chain(max_cost.map(|micros| (COST_UNIT, micros))), messages);
+        } else if sizing.prepared.is_maximum_assumed {
+            // A guess must not make the message wait for the budget's next period.
+            sizing.share(room.unspent(), plan.shares());
         }
 
         // A batch message can wait for its budget, so it is not shortened to the remainder.
@@ -279,9 +286,6 @@ impl Caller {
     }
 
     /// Returns whether the refunds of `holders` could make room for a denied call.
-    ///
-    /// The holds of provider batches do not record their window. A batch of an earlier window therefore counts too,
-    /// although its refund will not reach this one.
     async fn is_held(&self, shortages: &mut [Shortage<'_>], sizing: &Sizing<'_>, holders: Holders) -> bool {
         for shortage in shortages {
             let Matched { bucket, limit, .. } = shortage.budget;
@@ -291,7 +295,7 @@ impl Caller {
             let missing = sizing.worst.of(limit.unit.as_str()).saturating_sub(shortage.remaining);
             let mut needed = if sizing.may_cap { 1 } else { missing.max(1) };
             if holders == Holders::CallsAndBatches {
-                needed = needed.saturating_sub(self.held_by_batches(bucket.key).await.unwrap_or(0));
+                needed = needed.saturating_sub(self.held_by_batches(shortage.budget).await.unwrap_or(0));
             }
             if self.api_service.node().budget_holds().of(bucket.key) >= needed {
                 continue;

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use serde::{Deserialize, Serialize};
 use tollgate_api::{Labels, MAX_LABELS, validate_labels};
 use tollgate_limiter::TenantId;
 use tollgate_llm::{
@@ -180,11 +181,18 @@ pub trait CostLimit: Sync {
     }
 }
 
-/// The cost of all attempts of a call under a [`CostLimit`].
-#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+/// What the attempts of a call have cost. One that has not ended counts as it would after a timeout.
+#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub struct CallCost {
-    /// The cost of the attempts with known usage, in millionths of a dollar.
-    pub known_micros: u64,
-    /// The worst case of the other attempts.
-    pub unknown_micros: u64,
+    /// The input tokens.
+    pub input_tokens: u64,
+    /// The output tokens.
+    pub output_tokens: u64,
+    /// The cost in millionths of a dollar.
+    pub cost_micros: u64,
+    /// Whether a provider has not reported the usage of an attempt.
+    pub is_estimated: bool,
 }
+
+/// Receives a call's cost whenever that changes.
+pub type CostObserver = Box<dyn Fn(CallCost) + Send + Sync>;

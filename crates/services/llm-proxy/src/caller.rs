@@ -80,7 +80,7 @@ impl Caller {
             estimator: Mutex::default(),
             calls_in_flight: CallsInFlight::default(),
             sharing: Sharing::start(node(), &*entropy, &options),
-            ledger: Ledger::start(node(), Arc::clone(&clock), &*entropy, options.records.folder.clone()),
+            ledger: Ledger::start(node(), Arc::clone(&clock), &*entropy, &options),
             live_keys: LiveKeys::default(),
             model_lists: ModelLists::default(),
             retry_budgets: RetryBudgets::default(),

@@ -7,10 +7,7 @@ use crate::options::ProxyOptions;
 use crate::plan::Plan;
 use crate::prepared::Prepared;
 use crate::rejection::Failed;
-
-/// A call without a cap may reserve one part in this many of the limit. In a provider batch, where waiting for a refund
-/// takes up to a day, there is a part for each message.
-const SHARES: u64 = 4;
+use crate::search_bound::fit_searches;
 
 /// Reserves the attempt from the call's cost limit, if it has one. Caps the output unless the provider bounds it.
 /// Sets `held_micros` before it waits, so that a cancelled attempt releases the amount.
@@ -22,6 +19,7 @@ pub(crate) async fn reserve_cost(
     held_micros: &mut Option<u64>,
 ) -> Result<(), Failed> {
     let Some(limit) = plan.cost_limit else { return Ok(()) };
+    fit_searches(plan, prepared, None).await;
     let unpriced = || Failed::new(Failure::Unfit, CallError::UnpricedMaxCost(id.clone(), model.name.clone()));
     let tariff = prepared.tariff.ok_or_else(unpriced)?;
     if tariff.is_free() {
@@ -30,6 +28,9 @@ pub(crate) async fn reserve_cost(
 
     let input = prepared.input_bound(plan.pin.and_then(|pin| pin.tokens));
     let may_cap = options.cap_output && (prepared.is_uncapped() || prepared.cap.is_some());
+    if plan.may_assume_maximum(options.cap_output) {
+        prepared.assume_maximum();
+    }
     cap_output(prepared, provider.kind, options);
     let output = prepared.output_bound().ok_or_else(|| {
         let message = "a maximum cost needs a bound on the output; set `max_tokens`".to_owned();
@@ -41,7 +42,7 @@ pub(crate) async fn reserve_cost(
     if may_cap
         && prepared.operation.produces_text()
         && output / prepared.body.samples() > options.default_max_tokens
-        && let Some(share) = limit.maximum().await.map(|maximum| maximum / SHARES.max(plan.batch_messages.unwrap_or(0)))
+        && let Some(share) = limit.maximum().await.map(|maximum| maximum / plan.shares())
         && worst.cost_micros > share
     {
         let affordable = worst.affordable_output(Some(&tariff), &[(COST_UNIT, share)]).unwrap_or(0);
@@ -54,10 +55,9 @@ pub(crate) async fn reserve_cost(
 }
 
 fn cap_output(prepared: &mut Prepared<'_>, kind: ProviderKind, options: &ProxyOptions) {
-    // A self-hosted server does not know the maximum that was configured for its model.
-    let is_unbounded = prepared.spec.max_output.is_none() || kind == ProviderKind::OpenAiCompatible;
+    let is_unbounded = prepared.spec.max_output.is_none() || prepared.needs_explicit_maximum(kind);
     if prepared.is_uncapped() && is_unbounded && options.cap_output {
-        prepared.set_cap(prepared.spec.max_output.unwrap_or(options.default_max_tokens).min(prepared.largest_cap));
+        prepared.set_cap(prepared.spec.max_output.unwrap_or(options.default_max_tokens));
     } else if matches!(kind, ProviderKind::OpenAiCompatible | ProviderKind::DeepSeek) {
         prepared.repeat_cap();
     }

@@ -154,9 +154,8 @@ impl Exchange {
 
     /// Returns the head of a 2xx response.
     async fn send(&mut self) -> Result<Response, Failed> {
-        // From here on, the call is charged even if it is cancelled.
         let output = if self.is_streamed { 0 } else { self.bill.rates.amount.output };
-        self.bill.spent = Spent::Unreported { partial: None, output, max_output: None };
+        self.bill.open(output);
         self.bill.trace.attempt(&self.candidate);
 
         let (sent_at, deadline) = (self.sent_at, self.next_deadline());

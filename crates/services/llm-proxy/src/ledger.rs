@@ -6,12 +6,15 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use tollgate_llm::{ResponsePin, SpendAmount, SpendLabels, SpendQuery, SpendRow};
 pub use tollgate_node::LedgerError;
 use tollgate_node::{Clock, Entropy, LedgerBatch, LedgerWriter, Node, UsageBatch, UsageWriter};
 
+use crate::journal::Journal;
 use crate::ledger_file::LedgerFile;
+use crate::options::ProxyOptions;
 use crate::settlements::{BUDGET_GRACE, BudgetSettlement};
 
 /// The file beside the call records in which a stopping node saves its pending budget settlements.
@@ -23,13 +26,26 @@ const SPEND_FILE: &str = "uncommitted-spend.bin";
 /// The file beside the call records in which a stopping node saves its uncommitted usage.
 const USAGE_FILE: &str = "uncommitted-usage.bin";
 
-/// The cluster's record of spend and response pins. Uncommitted entries survive a clean restart.
+/// Follows the model's name in the spend of calls that a crash has interrupted.
+pub(crate) const LOST_SUFFIX: &str = " (lost)";
+
+/// The spend to record for a call if the node crashes now. It is stored as JSON.
+#[derive(Deserialize, Serialize)]
+pub(crate) struct OpenSpend {
+    pub(crate) at_ms: i64,
+    pub(crate) labels: SpendLabels,
+    pub(crate) amount: SpendAmount,
+}
+
+/// The cluster's record of spend and response pins. Uncommitted entries survive a clean restart, and calls that a crash
+/// has interrupted are recorded after it.
 pub struct Ledger {
     node: Arc<Node>,
     clock: Arc<dyn Clock>,
     writer: LedgerWriter,
     /// Remains until the next clean stop, because replaying it is idempotent.
     file: LedgerFile,
+    pub(crate) journal: Journal<OpenSpend>,
     usage: UsageWriter,
     usage_file: LedgerFile,
     /// Pending settlements by reservation ID: at most one for each call admitted within a reservation's lifetime.
@@ -39,10 +55,15 @@ pub struct Ledger {
 }
 
 impl Ledger {
-    /// Starts committing entries, beginning with those that the previous process saved in `folder`.
-    pub fn start(node: Arc<Node>, clock: Arc<dyn Clock>, entropy: &dyn Entropy, folder: PathBuf) -> Arc<Self> {
+    /// Starts committing entries, beginning with those that the previous process has left.
+    pub fn start(node: Arc<Node>, clock: Arc<dyn Clock>, entropy: &dyn Entropy, options: &ProxyOptions) -> Arc<Self> {
+        let folder = options.records.folder.clone();
         let file = LedgerFile::new(folder.clone(), SPEND_FILE);
         let usage_file = LedgerFile::new(folder.clone(), USAGE_FILE);
+        let recording = Arc::clone(&node);
+        let journal = Journal::start(&options.journals.join("calls"), entropy.bits(), move |id, calls| {
+            record_lost(Arc::clone(&recording), id, calls)
+        });
         let settlements_file = LedgerFile::new(folder, SETTLEMENTS_FILE);
         let writer = LedgerWriter::start(Arc::clone(&node), entropy.bits(), file.load());
         let usage = UsageWriter::start(Arc::clone(&node), entropy.bits(), usage_file.load());
@@ -51,6 +72,7 @@ impl Ledger {
             clock,
             writer,
             file,
+            journal,
             usage,
             usage_file,
             settlements: Mutex::default(),
@@ -140,7 +162,7 @@ impl Ledger {
         self.flush().await;
         let settlements: Vec<_> = std::mem::take(&mut *self.settlements.lock()).into_values().collect();
         let (file, settlements_file, batches) = (self.file.clone(), self.settlements_file.clone(), self.writer.stop());
-        save(move || file.save(&batches).and(settlements_file.save(&settlements))).await;
+        tokio::join!(self.journal.stop(), save(move || file.save(&batches).and(settlements_file.save(&settlements))));
     }
 
     /// Like [`Ledger::stop`], for the recorded usage. Call it after the node's last decision.
@@ -148,6 +170,15 @@ impl Ledger {
         let (file, batches) = (self.usage_file.clone(), self.usage.stop().await);
         save(move || file.save(&batches)).await;
     }
+}
+
+/// Records the calls that the crash of the process `id` has interrupted, once. Returns whether that is done.
+async fn record_lost(node: Arc<Node>, id: u128, calls: Vec<OpenSpend>) -> bool {
+    let spend = calls.into_iter().map(|OpenSpend { at_ms, mut labels, amount }| {
+        labels.model += LOST_SUFFIX;
+        (at_ms, labels, SpendAmount { estimated_calls: 1, ..amount })
+    });
+    node.record_spend_once(id, spend).await != Err(LedgerError::Unavailable)
 }
 
 #[expect(clippy::disallowed_methods, reason = "a file system may hang, and simulations do not run the proxy")]

@@ -8,15 +8,18 @@
 mod added_cap;
 mod attempt;
 mod attempts;
+mod batch_forecast;
 mod batch_room;
 mod bill;
 mod breaker_permit;
+mod budget_reading;
 mod budgeting;
 mod cache_stage;
 mod call;
 mod call_error;
 mod caller;
 mod calls_in_flight;
+mod cap_search;
 mod client_response;
 mod client_stream;
 mod connector;
@@ -30,6 +33,7 @@ mod fallback_stage;
 mod feedback;
 mod follower;
 mod histories;
+mod journal;
 mod last_errors;
 mod ledger;
 mod ledger_file;
@@ -64,6 +68,7 @@ mod response_cache;
 mod retry_budgets;
 mod retry_delays;
 mod revocation;
+mod search_bound;
 mod send_error;
 mod settlements;
 mod shared_response;
@@ -77,11 +82,12 @@ mod tokenizer;
 mod trace;
 mod tracker;
 
-pub use call::{Attempts, Call, CallCost, CostLimit, FORWARDED_HEADERS, may_forward, user_label};
+pub use batch_forecast::{BatchForecast, Forecast};
+pub use call::{Attempts, Call, CallCost, CostLimit, CostObserver, FORWARDED_HEADERS, may_forward, user_label};
 pub use call_error::CallError;
 pub use client_response::{ClientResponse, ResponseBody};
-pub use ledger::SETTLEMENTS_FILE;
-pub use ledger::{Ledger, LedgerError};
+pub use journal::{Journal, JournalEntry, copy_journals};
+pub use ledger::{Ledger, LedgerError, SETTLEMENTS_FILE};
 pub use options::{ProxyOptions, RecordOptions};
 pub use pinning::response_owner;
 pub use program_epochs::ProgramTenant;
@@ -89,7 +95,6 @@ pub use program_table::ProgramFilter;
 pub use programs::{InvalidationError, Programs};
 pub use provider_batch::{
     BatchAdmission, BatchClient, BatchError, BatchErrorCause, BatchOutcome, BatchRequest, ResultLine, ResultLines,
-    RoundEstimate, Rounds,
 };
 pub use proxy::{CallOutcome, LlmProxy};
 pub use quote::{Quote, check_batch_api, check_destination, quote};

@@ -17,7 +17,7 @@ pub struct ProxyOptions {
     pub retries: bool,
     /// Whether a call without `max_tokens` is capped to fit its budgets.
     pub cap_output: bool,
-    /// The cap for a model whose maximum output is unknown.
+    /// The lowest cap that Tollgate adds if a budget can pay for it.
     pub default_max_tokens: u64,
     /// Whether a call under a budget is read to its end after its client leaves.
     pub finish_abandoned_calls: bool,
@@ -27,6 +27,8 @@ pub struct ProxyOptions {
     pub spans: Option<Arc<Spans>>,
     /// Storage settings for call records.
     pub records: RecordOptions,
+    /// The directory that has a folder of [journals](crate::Journal) for each kind of work.
+    pub journals: PathBuf,
 }
 
 /// Storage settings for call records.

@@ -44,6 +44,17 @@ pub(crate) struct Plan<'a> {
 }
 
 impl<'a> Plan<'a> {
+    /// The number of equal parts of some money, of which a call without bounds of its own may reserve one. In a provider
+    /// batch, where waiting for a refund takes up to a day, there is a part for each message.
+    pub(crate) fn shares(&self) -> u64 {
+        self.batch_messages.unwrap_or(0).max(4)
+    }
+
+    /// Returns whether to guess a model's maximum output. A provider batch could not retry a cap that is too high.
+    pub(crate) fn may_assume_maximum(&self, caps_by_default: bool) -> bool {
+        self.batch_messages.is_none() && self.call.cap_output.unwrap_or(caps_by_default)
+    }
+
     /// Builds the call's acquire request for the model of `candidate`, without the provider label.
     pub(crate) fn request<'b>(&'b self, candidate: &'b Candidate) -> AcquireRequest<'b> {
         acquire_request(self.call, self.labels, self.route, candidate)

@@ -15,6 +15,9 @@ use crate::omitted_model::{UNSPECIFIED, is_omitted, without_model};
 /// The sampling settings, which a model may reject while it reasons.
 pub(crate) const SAMPLING: [&str; 4] = ["top_p", "temperature", "frequency_penalty", "presence_penalty"];
 
+/// The maximum output that is assumed for an unknown model. It is that of the largest models of OpenAI and Anthropic.
+pub(crate) const ASSUMED_MAXIMUM: u64 = 1 << 17;
+
 /// A request for one provider, with its prices.
 #[derive(Clone)]
 pub(crate) struct Prepared<'a> {
@@ -24,11 +27,12 @@ pub(crate) struct Prepared<'a> {
     /// Whether the client wrote the request for another model or format, so that Tollgate may adapt it.
     pub(crate) is_substitute: bool,
     pub(crate) spec: ModelSpec,
+    pub(crate) is_maximum_assumed: bool,
     /// `None` if the call has no known price.
     pub(crate) tariff: Option<Tariff>,
     /// The `max_tokens` that Tollgate added.
     pub(crate) cap: Option<u64>,
-    /// A bound on that cap, after a larger one exceeded the context window.
+    /// A bound on that cap, after the provider has rejected a larger one.
     pub(crate) largest_cap: u64,
     /// Whether the server's chat API takes `max_tokens`. Otherwise it needs `max_completion_tokens`.
     takes_max_tokens: bool,
@@ -134,6 +138,7 @@ impl<'a> Prepared<'a> {
             body,
             is_substitute,
             spec,
+            is_maximum_assumed: false,
             tariff,
             cap: None,
             largest_cap: u64::MAX,
@@ -182,9 +187,28 @@ impl<'a> Prepared<'a> {
         }
     }
 
-    /// Limits the output tokens of each choice.
+    /// Limits the web searches that the client has not limited.
+    pub(crate) fn bound_searches(&mut self, total: u64) {
+        self.body.to_mut().bound_searches(self.operation, total);
+        self.tariff.iter_mut().for_each(|tariff| tariff.recount_searches(&self.body));
+    }
+
+    /// Assumes a maximum output if the model's is unknown.
+    pub(crate) fn assume_maximum(&mut self) {
+        if self.is_uncapped() && self.spec.max_output.is_none() {
+            (self.spec.max_output, self.is_maximum_assumed) = (Some(ASSUMED_MAXIMUM), true);
+        }
+    }
+
+    /// Returns whether only a cap holds a provider of this kind to the model's maximum. A self-hosted server does not know
+    /// the configured one. OpenAI's models stay within the assumed one, and a cap would count against their `tpm`.
+    pub(crate) fn needs_explicit_maximum(&self, kind: ProviderKind) -> bool {
+        kind == ProviderKind::OpenAiCompatible || self.is_maximum_assumed && !kind.is_openai()
+    }
+
+    /// Limits the output tokens of each choice, to at most the largest cap.
     pub(crate) fn set_cap(&mut self, tokens: u64) {
-        let field = self.cap_field();
+        let (field, tokens) = (self.cap_field(), tokens.min(self.largest_cap));
         self.body.to_mut().set(field, &tokens.into());
         self.cap = Some(tokens);
     }

@@ -9,10 +9,8 @@ mod client;
 mod preparing;
 mod receipt;
 mod results;
-mod rounds;
 
 pub use client::{BatchClient, BatchError, BatchErrorCause};
 pub use preparing::{BatchAdmission, BatchRequest};
 pub(crate) use preparing::{prepare, with_batch_api};
 pub use results::{BatchOutcome, ResultLine, ResultLines};
-pub use rounds::{RoundEstimate, Rounds};

@@ -1,6 +1,7 @@
 //! The proxy's entry point. A call passes four stages: cache and deduplication, model fallback, retry, and attempt.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ use tollgate_llm::{
 use tollgate_node::{Clock, Entropy};
 use tollgate_upstreams::admits;
 
-use crate::call::{Attempts, Call, CallCost, CostLimit};
+use crate::call::{Attempts, Call, CallCost, CostLimit, CostObserver};
 use crate::call_error::{CallError, class_of};
 use crate::caller::Caller;
 use crate::client_response::{ClientResponse, ResponseBody};
@@ -33,7 +34,7 @@ use crate::trace::Trace;
 pub struct CallOutcome {
     /// The response, or why there is none.
     pub response: Result<ClientResponse, CallError>,
-    /// The cost to charge to the cost limit.
+    /// The cost of all attempts.
     pub cost: CallCost,
     /// The time until the last attempt was sent, which is mostly the wait for limits.
     pub waited: Duration,
@@ -75,6 +76,11 @@ impl LlmProxy {
         &self.caller.ledger
     }
 
+    /// The directory of the journals.
+    pub fn journals(&self) -> &Path {
+        &self.caller.options.journals
+    }
+
     /// Number of calls in flight, including streams, abandoned calls and background responses.
     pub fn calls_in_flight(&self) -> usize {
         Arc::strong_count(&self.caller.in_flight) - 1
@@ -98,7 +104,7 @@ impl LlmProxy {
     /// # Errors
     /// Fails if the call is invalid, a limit denies it, or no provider returns a usable response.
     pub fn call<'a>(&'a self, call: &'a Call<'a>) -> BoxFuture<'a, Result<ClientResponse, CallError>> {
-        Box::pin(async move { self.call_and_record(call, None).await.response })
+        Box::pin(async move { self.call_and_record(call, None, None).await.response })
     }
 
     /// Returns a provider's last transient error on this node, if it is recent.
@@ -106,16 +112,22 @@ impl LlmProxy {
         self.caller.last_errors.last(provider)
     }
 
-    /// Like [`LlmProxy::call`], but reserves every request from `cost_limit`.
+    /// Like [`LlmProxy::call`], but reserves every request from `cost_limit`, and shows its cost to `observer`.
     pub fn call_within<'a>(
         &'a self,
         call: &'a Call<'a>,
         cost_limit: Option<&'a dyn CostLimit>,
+        observer: CostObserver,
     ) -> BoxFuture<'a, CallOutcome> {
-        Box::pin(self.call_and_record(call, cost_limit))
+        Box::pin(self.call_and_record(call, cost_limit, Some(observer)))
     }
 
-    async fn call_and_record(&self, call: &Call<'_>, cost_limit: Option<&dyn CostLimit>) -> CallOutcome {
+    async fn call_and_record(
+        &self,
+        call: &Call<'_>,
+        cost_limit: Option<&dyn CostLimit>,
+        observer: Option<CostObserver>,
+    ) -> CallOutcome {
         let record = CallRecord {
             at_ms: self.caller.now_ms(),
             tenant: call.tenant.clone(),
@@ -123,6 +135,9 @@ impl LlmProxy {
             ..CallRecord::default()
         };
         let trace = Trace::new(Some(Arc::clone(&self.caller.tracker)), Arc::clone(&self.caller.in_flight), record);
+        if let Some(observer) = observer {
+            trace.observe_cost(observer);
+        }
         let mut stopping = self.caller.stopping.subscribe();
         let answered = tokio::select! {
             answered = self.respond(call, cost_limit, &trace) => answered,

@@ -1,15 +1,15 @@
 //! Reconciles a budget's bucket with the spend ledger.
 //!
-//! A call that crashes leaves its worst case in the bucket, and nothing in the ledger. The bucket is read first, then the
-//! reservations of live calls, and then the ledger. Every call in the first reading is therefore in one of the others,
-//! unless it has crashed. Only that difference is freed, so calls can continue meanwhile.
+//! The bucket is read first, then the reservations of live calls, and then the ledger. Every call in the first reading is
+//! therefore in one of the others, unless a crash has interrupted it. Only that difference can be freed, so calls can
+//! continue meanwhile. A provider may bill an interrupted call, so its worst case is freed only on request.
 //!
 //! The usage is raised only to the spend that is certainly the bucket's.
 
 mod bucket_history;
 mod ledger_view;
 
-use tollgate_api::ReconcileAnswer;
+use tollgate_api::{ReconcileAnswer, ReconcileRequest};
 use tollgate_limiter::{Correction, Limit, Region, Settled};
 use tollgate_node::{BucketName, BudgetUsage, CorrectionError, LedgerError};
 
@@ -43,7 +43,7 @@ pub enum ReconcileError {
     Bucket(#[from] CorrectionError),
 }
 
-/// Compares a bucket of `limit` with the ledger, and corrects it unless this `is_dry_run`.
+/// Compares a bucket of `limit` with the ledger, and corrects it unless the request is a dry run.
 ///
 /// # Errors
 /// See [`ReconcileError`].
@@ -51,18 +51,18 @@ pub async fn reconcile(
     proxy: &LlmProxy,
     limit: &Limit,
     bucket: (Option<&Region>, &BucketName),
-    is_dry_run: bool,
+    request: &ReconcileRequest,
 ) -> Result<ReconcileAnswer, ReconcileError> {
-    let mut total = reconcile_once(proxy, limit, bucket, is_dry_run).await?;
+    let mut total = reconcile_once(proxy, limit, bucket, request).await?;
 
     // A reading omits any debt beyond the capacity, which shows once units are freed.
     let mut last = total.clone();
     for _ in 1..MAX_ROUNDS {
-        if is_dry_run || last.freed == 0 || last.used < limit.algorithm.capacity() {
+        if request.dry_run || last.freed == 0 || last.used < limit.algorithm.capacity() {
             break;
         }
-        last = reconcile_once(proxy, limit, bucket, false).await?;
-        total.freed += last.freed;
+        last = reconcile_once(proxy, limit, bucket, request).await?;
+        (total.freed, total.lost) = (total.freed + last.freed, last.lost);
     }
     Ok(total)
 }
@@ -71,24 +71,28 @@ async fn reconcile_once(
     proxy: &LlmProxy,
     limit: &Limit,
     bucket: (Option<&Region>, &BucketName),
-    is_dry_run: bool,
+    request: &ReconcileRequest,
 ) -> Result<ReconcileAnswer, ReconcileError> {
     let node = proxy.api_service().node();
     let now_ms = node.agreed_wall_ms().unwrap_or_else(|| node.wall_ms());
     let mut view = LedgerView::new(limit, &node.limits(), bucket.1, now_ms)?;
     let usage = node.measure_budget(bucket).await?;
     let reconciling = async {
-        view.narrow(node.read_audit(|entries| BucketHistory::read(entries, (limit, bucket.1), view.since_ms)));
+        let history = node.read_audit(|entries| BucketHistory::read(entries, (limit, bucket.1), view.since_ms));
+        view.narrow(history);
         let BudgetUsage { used, held, .. } = usage;
         let Spend { most: ledger, least, is_exact } = view.total(&proxy.ledger().report(&view.query).await?, used);
-        let (correction, expected) = plan(used, held, ledger, least.min(limit.algorithm.capacity())).unzip();
-        let effect = match correction.filter(|_| !is_dry_run) {
+        let added_by_operators = history.freed.min(0).unsigned_abs();
+        let unexplained = used.saturating_sub(ledger.saturating_add(held));
+        let lost = if request.free_lost { 0 } else { unexplained.saturating_sub(added_by_operators) };
+        let (correction, expected) = plan(used, held + lost, ledger, least.min(limit.algorithm.capacity())).unzip();
+        let effect = match correction.filter(|_| !request.dry_run) {
             Some(_) if !usage.is_exclusive() => return Err(ReconcileError::TooSlow),
             Some(correction) => node.correct_bucket(bucket, correction, Some(ledger)).await?,
             None => expected.unwrap_or_default(),
         };
         let (unit, freed, charged) = (limit.unit.to_string(), effect.returned, effect.charged);
-        Ok(ReconcileAnswer { unit, used, ledger, is_exact, in_flight: held, freed, charged })
+        Ok(ReconcileAnswer { unit, used, ledger, is_exact, in_flight: held, lost, freed, charged })
     };
 
     // An unconfirmed correction may still arrive, so the next measurement must wait.

@@ -73,28 +73,16 @@ impl Settlement {
             if matches!(error, SettleReservationError::Unavailable) && Instant::now() < deadline {
                 sleep(pause).await;
                 pause = LONGEST_PAUSE.min(pause * 2);
-            } else if let Some((unit, most)) = self.exceeded_cost(&error)
-                && let Some((_, cost)) = costs.iter_mut().find(|(name, cost)| name == unit && *cost > most)
+            } else if let SettleReservationError::NothingReserved { unit } = &error
+                && let Some((_, cost)) = costs.iter_mut().find(|(name, cost)| name == unit.as_str() && *cost > 0)
             {
-                *cost = most;
+                *cost = 0;
             } else {
                 // Release the permits, at least.
                 drop(node.router().settle_own(&self.reservation, Costs::new(None, &[])).await);
                 tracing::warn!(%error, "failed to settle provider call; charging its reservation");
                 return None;
             }
-        }
-    }
-
-    /// If `error` rejects a cost as too high, returns its unit and the highest acceptable cost.
-    fn exceeded_cost<'a>(&self, error: &'a SettleReservationError) -> Option<(&'a str, u64)> {
-        match error {
-            SettleReservationError::NothingReserved { unit } => Some((unit.as_str(), 0)),
-            SettleReservationError::TooMuchDebt { unit, max_debt, .. } => {
-                let part = self.reservation.parts.iter().find(|part| part.unit == *unit && part.receipt.units > 0)?;
-                Some((unit.as_str(), part.receipt.units.saturating_add(*max_debt)))
-            }
-            _ => None,
         }
     }
 }

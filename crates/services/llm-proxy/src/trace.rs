@@ -1,15 +1,15 @@
 //! Builds the record of a call while it runs.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
-use tollgate_llm::{AnswerSource, CallFailure, CallRecord, Candidate, Charge, Usage};
+use tollgate_llm::{AnswerSource, CallFailure, CallRecord, Candidate, Charge, SpendAmount, Usage};
 
 use crate::CallSpan;
-use crate::call::CallCost;
+use crate::call::{CallCost, CostObserver};
 use crate::tracker::Tracker;
 
 /// A call record in progress. It is stored when the last clone is dropped.
@@ -28,7 +28,11 @@ struct Inner {
     failed_fallback: Mutex<Option<FailedFallback>>,
     /// The latest failure of each provider that was sent the call, with its model.
     provider_failures: Mutex<BTreeMap<String, (String, CallFailure)>>,
-    cost: Mutex<CallCost>,
+    /// What the call holds in its cost limit.
+    held_micros: Mutex<u64>,
+    /// The amount of each attempt that was sent.
+    amounts: Mutex<Vec<SpendAmount>>,
+    cost_observer: OnceLock<CostObserver>,
     span: Mutex<Option<CallSpan>>,
     #[expect(dead_code, reason = "counts the call as in flight until dropped")]
     in_flight: Arc<()>,
@@ -52,7 +56,9 @@ impl Trace {
             chosen_models: Mutex::default(),
             failed_fallback: Mutex::default(),
             provider_failures: Mutex::default(),
-            cost: Mutex::default(),
+            held_micros: Mutex::default(),
+            amounts: Mutex::default(),
+            cost_observer: OnceLock::new(),
             span: Mutex::default(),
             started: Instant::now(),
             sent: Mutex::default(),
@@ -128,23 +134,39 @@ impl Trace {
         record.cost_micros = record.cost_micros.saturating_add(charge.cost_micros);
     }
 
-    /// Adds an attempt's worst case to the cost, and returns the most that the call can cost.
+    /// Adds an attempt's worst case to what the call holds, and returns the most that the call can cost.
     pub(crate) fn hold(&self, micros: u64) -> u64 {
-        let mut cost = self.0.cost.lock();
-        cost.unknown_micros = cost.unknown_micros.saturating_add(micros);
-        cost.known_micros.saturating_add(cost.unknown_micros)
+        let mut held = self.0.held_micros.lock();
+        *held = held.saturating_add(micros);
+        *held
     }
 
     /// Replaces an attempt's worst case with its charge.
     pub(crate) fn release(&self, held_micros: u64, charge: &Charge) {
-        let mut cost = self.0.cost.lock();
-        cost.unknown_micros = cost.unknown_micros.saturating_sub(held_micros);
-        cost.known_micros = cost.known_micros.saturating_add(charge.cost_micros);
+        let mut held = self.0.held_micros.lock();
+        *held = held.saturating_sub(held_micros).saturating_add(charge.cost_micros);
     }
 
-    /// Returns the cost so far under a cost limit.
+    /// Sets the observer of the cost, once.
+    pub(crate) fn observe_cost(&self, observer: CostObserver) {
+        self.0.cost_observer.get_or_init(|| observer);
+    }
+
+    /// Sets the amount of the attempt with this `number`, or adds an attempt. Returns its number.
+    pub(crate) fn set_amount(&self, number: Option<usize>, amount: SpendAmount) -> usize {
+        let mut amounts = self.0.amounts.lock();
+        let number = number.unwrap_or_else(|| {
+            amounts.push(amount);
+            amounts.len() - 1
+        });
+        amounts[number] = amount;
+        self.0.cost_observer.get().inspect(|observer| observer(total(&amounts)));
+        number
+    }
+
+    /// Returns the cost so far.
     pub(crate) fn cost(&self) -> CallCost {
-        *self.0.cost.lock()
+        total(&self.0.amounts.lock())
     }
 
     /// Records that a cached or shared response was served.
@@ -165,6 +187,13 @@ impl Trace {
         let record = self.0.record.lock();
         Usage { input: record.input_tokens, output: record.output_tokens, ..Usage::default() }
     }
+}
+
+fn total(amounts: &[SpendAmount]) -> CallCost {
+    let mut sum = SpendAmount::default();
+    amounts.iter().for_each(|amount| sum += *amount);
+    let SpendAmount { input_tokens, output_tokens, cost_micros, estimated_calls, .. } = sum;
+    CallCost { input_tokens, output_tokens, cost_micros, is_estimated: estimated_calls > 0 }
 }
 
 impl Drop for Inner {

@@ -277,6 +277,11 @@ impl Cluster {
         self.member(node).ended(deadline).await
     }
 
+    /// The data directory of a node that is in the cluster's folder.
+    pub fn data(&self, node: usize) -> PathBuf {
+        self.folder.path().join(format!("data-{node}"))
+    }
+
     /// Copies the data of a node that is in the cluster's folder, and that does not write meanwhile.
     pub fn copy_data(&self, node: usize) -> PathBuf {
         let [data, copy] = ["data", "copy"].map(|name| self.folder.path().join(format!("{name}-{node}")));

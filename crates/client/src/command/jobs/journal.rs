@@ -21,8 +21,6 @@ pub(super) struct Entry {
     path: Option<PathBuf>,
     /// The idempotency key. It starts as the fingerprint, so the server deduplicates even if the entry is lost.
     pub(super) key: String,
-    /// Start of an upload whose outcome is unknown, in Unix seconds.
-    pub(super) upload_started_s: Option<i64>,
     /// One batch for each cluster or tenant that ran the command, newest first.
     pub(super) runs: Vec<Run>,
 }

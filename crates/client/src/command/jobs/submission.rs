@@ -3,9 +3,8 @@
 //! The journal identifies a batch for as long as its results exist. The idempotency key covers the rest: a command
 //! that was killed before it received the ID, concurrent commands, and a lost journal.
 
-use jiff::Timestamp;
 use reqwest::StatusCode;
-use tollgate_api::{BatchAnswer, BatchList, Problem};
+use tollgate_api::BatchAnswer;
 
 use super::input::Input;
 use super::journal::{Entry, Run, random_key};
@@ -14,15 +13,9 @@ use super::queue::Queue;
 use super::watching;
 use crate::Error;
 use crate::call::Call;
-use crate::command::job_flags::{SubmitFlags, present};
+use crate::command::job_flags::SubmitFlags;
 use crate::command::nodes::Nodes;
 use crate::command::notices::{self, notice};
-
-/// Allowance for the duration of an upload and for clock skew, in seconds.
-const MARGIN_S: i64 = 15 * 60;
-
-/// Time for which a server certainly retains an idempotency key, in seconds.
-const KEY_RETENTION_S: i64 = 24 * 3600 - MARGIN_S;
 
 /// A `batches submit` that waits for its batch.
 pub(super) struct Submission<'a> {
@@ -36,7 +29,7 @@ impl<'a> Submission<'a> {
         let mut entry = Entry::open(input.fingerprint(&output.map(Output::run_name).unwrap_or_default()));
 
         // Adding `--output` to a command that only waited must not run the file again.
-        if output.is_some() && entry.runs.is_empty() && entry.upload_started_s.is_none() {
+        if output.is_some() && entry.runs.is_empty() {
             entry.runs = Entry::open(input.fingerprint("")).runs;
         }
         Self { input, flags, entry }
@@ -53,7 +46,7 @@ impl<'a> Submission<'a> {
                     self.supersede(Some(&batch));
                 }
             },
-            None => self.check_interrupted_upload(nodes).await?,
+            None => {}
         }
 
         let (mut batch, mut is_replay) = self.upload(nodes).await?;
@@ -99,38 +92,13 @@ impl<'a> Submission<'a> {
     fn supersede(&mut self, earlier: Option<&BatchAnswer>) {
         self.entry.runs.retain(|run| earlier.is_none_or(|batch| batch.id != run.id));
         self.entry.key = random_key();
-        self.entry.upload_started_s = None;
-    }
-
-    /// Fails if an interrupted upload, whose idempotency key has expired, may have created a batch.
-    async fn check_interrupted_upload(&mut self, nodes: &mut Nodes) -> Result<(), Error> {
-        let oldest_key_s = Timestamp::now().as_second() - KEY_RETENTION_S;
-        let Some(started_s) = self.entry.upload_started_s.take_if(|started_s| *started_s < oldest_key_s) else {
-            return Ok(());
-        };
-        let Some(id) = batch_created_near(nodes, &self.input.queue, started_s).await? else { return Ok(()) };
-        let detail = format!(
-            "an interrupted run of this command may have submitted {id}; \
-             check it with `tollgate batches results {id}`, or pass --new to submit the file again"
-        );
-        Err(Error::Refused(Problem::new(409, "Conflict", detail)))
     }
 
     /// Uploads the file. Returns the batch, and whether the server already had it.
     async fn upload(&mut self, nodes: &mut Nodes) -> Result<(BatchAnswer, bool), Error> {
-        let interrupted_s = self.entry.upload_started_s;
-        self.entry.upload_started_s = interrupted_s.or(Some(Timestamp::now().as_second()));
         self.entry.save();
-
-        let reply = self.input.upload(nodes, &self.entry.key).await;
-        if matches!(&reply, Err(Error::Refused(problem)) if problem.status < 500) {
-            self.entry.upload_started_s = interrupted_s;
-            self.entry.save();
-        }
-        let reply = reply?;
-
+        let reply = self.input.upload(nodes, &self.entry.key).await?;
         let batch: BatchAnswer = reply.answer()?;
-        self.entry.upload_started_s = None;
         self.entry.record(self.run(&batch.id));
         Ok((batch, reply.headers.contains_key("idempotent-replayed")))
     }
@@ -174,21 +142,4 @@ fn obsolescence(run: &Run, batch: &BatchAnswer, queue: Option<&Queue>) -> Option
     let has_changed =
         run.delivered_with.as_ref().zip(queue).is_some_and(|(hash, queue)| *hash != queue.settings_hash());
     (has_changed && batch.status == "completed").then_some("the queue's model settings have changed")
-}
-
-/// Returns the ID of the queue's batch that was created closest to `time_s`, within the margin.
-async fn batch_created_near(nodes: &mut Nodes, queue: &str, time_s: i64) -> Result<Option<String>, Error> {
-    let offset_s = |batch: &BatchAnswer| batch.created_at.parse().map_or(0, |at: Timestamp| at.as_second() - time_s);
-    let (mut after, mut closest) = (None, None);
-    loop {
-        let query = present([("limit", Some("1000".to_owned())), ("after", after)]);
-        let BatchList { batches } = nodes.send(&Call { query, ..Call::batches() }).await?.answer()?;
-        let candidates = batches.iter().filter(|batch| batch.queue == queue && !batch.results_expired);
-        closest = candidates.map(|batch| (offset_s(batch).abs(), batch.id.clone())).chain(closest).min();
-
-        after = batches.last().filter(|oldest| offset_s(oldest) >= -MARGIN_S).map(|oldest| oldest.id.clone());
-        if after.is_none() {
-            return Ok(closest.filter(|(distance_s, _)| *distance_s <= MARGIN_S).map(|(_, id)| id));
-        }
-    }
 }

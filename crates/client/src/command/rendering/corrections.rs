@@ -11,6 +11,8 @@ use crate::reply::Reply;
 const DOUBT: &str = "cannot tell whether the bucket still holds lost reservations: compare it with your provider's \
                      bill, and free any excess with `tollgate buckets adjust LIMIT -UNITS`";
 
+const LOST: &str = "which the provider may bill; to free that too, pass --free-lost";
+
 /// `to_free` is the number of units that the command has asked to free.
 pub(super) fn corrected(reply: &Reply, to_free: u64) -> Result<Rendered, Error> {
     let CorrectionAnswer { freed, charged, bucket } = reply.answer()?;
@@ -47,22 +49,23 @@ pub(super) fn block_note(bucket: &BucketAnswer) -> &'static str {
 }
 
 pub(super) fn reconciled(reply: &Reply, is_dry_run: bool) -> Result<Rendered, Error> {
-    let ReconcileAnswer { unit, used, ledger, is_exact, in_flight, freed, charged } = reply.answer()?;
+    let ReconcileAnswer { unit, used, ledger, is_exact, in_flight, lost, freed, charged } = reply.answer()?;
     let amount = |units: u64| match &*unit {
         "cost_micros" => dollars(units),
         unit => format!("{units} {unit}"),
     };
 
     // Below an upper bound, a lost reservation looks like any other usage.
-    let is_doubtful = !is_exact && used.saturating_sub(freed) > in_flight;
+    let is_doubtful = !is_exact && used.saturating_sub(freed) > in_flight + lost;
     let effect = match (freed, charged, is_dry_run) {
-        (0, 0, _) if is_doubtful => "changed nothing".to_owned(),
+        (0, 0, _) if is_doubtful || lost > 0 => "changed nothing".to_owned(),
         (0, 0, _) => "nothing to correct".to_owned(),
         (0, charged, true) => format!("would charge {}", amount(charged)),
         (0, charged, false) => format!("charged {}", amount(charged)),
         (freed, _, true) => format!("would free {}", amount(freed)),
         (freed, _, false) => format!("freed {}", amount(freed)),
     };
+    let effect = if lost > 0 { format!("lost calls: {}, {LOST}\n{effect}", amount(lost)) } else { effect };
     let effect = if is_doubtful { format!("{effect}\n{DOUBT}") } else { effect };
     let bound = if is_exact { "" } else { " at most, because it may include calls that this budget never counted" };
     let [used, ledger, in_flight] = [used, ledger, in_flight].map(amount);

@@ -54,7 +54,7 @@ fn queue_table(queues: &[QueueAnswer], is_terminal: bool) -> String {
 
 /// Output of `workers`.
 pub(super) fn workers(reply: &Reply, is_terminal: bool) -> Result<Rendered, Error> {
-    let WorkerList { wanted, workers } = reply.answer()?;
+    let WorkerList { wanted, max_in_flight, max_slow_in_flight, workers } = reply.answer()?;
     let wanted = match (wanted.total, wanted.per_node) {
         (Some(total), _) => format!("{total} in the cluster"),
         (None, count) => format!("{} on each node", count.unwrap_or(1)),
@@ -62,7 +62,13 @@ pub(super) fn workers(reply: &Reply, is_terminal: bool) -> Result<Rendered, Erro
     let row =
         |worker: WorkerAnswer| [worker.id, worker.node.to_string(), worker.in_flight.to_string(), worker.heard_at];
     let table = table::render(["ID", "NODE", "RUNNING", "LAST SEEN"], workers.into_iter().map(row), is_terminal);
-    Ok((format!("{wanted}\n\n{table}"), Verdict::Yes))
+    let bound = (max_in_flight > 0).then(|| {
+        format!(
+            "more workers do not make more calls: a node runs up to {max_in_flight} at a time, and {max_slow_in_flight} \
+             for a queue of slow calls; to raise that, set `jobs.max_in_flight` on the nodes"
+        )
+    });
+    Ok((format!("{wanted}\n\n{table}{}", paragraph(bound.into_iter())), Verdict::Yes))
 }
 
 /// Output of `batches`.
@@ -83,8 +89,11 @@ pub(crate) fn summary(batch: &BatchAnswer, is_terminal: bool) -> String {
     let has_usage = batch.ended_at.is_some() || batch.cost_micros > 0;
     let part = |count: u64, kind: &str| if count > 0 { format!(" ({count} {kind})") } else { String::new() };
     let (cached, reasoning) = (part(batch.cached_input_tokens, "cached"), part(batch.reasoning_tokens, "reasoning"));
-    let caveat =
-        if batch.cost_micros == 0 && batch.succeeded > 0 { " (a model without a price counts as free)" } else { "" };
+    let caveat = match (batch.cost_micros, batch.estimated_cost_micros) {
+        (0, _) if batch.succeeded > 0 => " (a model without a price counts as free)".to_owned(),
+        (_, 0) => String::new(),
+        (_, estimated) => format!(" ({} of it estimated, for calls without a reported usage)", dollars(estimated)),
+    };
     let raise = if batch.stop_reason.is_some() { " --max-cost DOLLARS" } else { "" };
     let facts = [
         (batch.tool_calls > 0).then(|| format!("tool calls: {}", batch.tool_calls)),
@@ -174,7 +183,8 @@ pub(crate) fn estimate(estimate: &BatchEstimate, limit_micros: Option<u64>) -> S
         estimate.uses_batch_api.then_some(rounds),
         reachable.map(|limit| format!("the cost limit of {} may stop the batch early", dollars(limit))),
     ];
-    format!("dry run: nothing was submitted\n{}", paragraph(facts.into_iter().flatten()))
+    let warnings = estimate.warnings.iter().map(|warning| format!("warning: {warning}"));
+    format!("dry run: nothing was submitted\n{}", paragraph(facts.into_iter().flatten().chain(warnings)))
 }
 
 /// Renders lines after a blank line. They can quote a provider, so control characters are escaped.

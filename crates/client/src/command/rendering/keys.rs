@@ -14,7 +14,8 @@ pub(crate) fn list(KeyList { keys }: &KeyList, is_terminal: bool) -> String {
             let allowed = allowance(limit);
             match limit.spent.filter(|_| limit.spent_usd.is_some()) {
                 Some(spent) => {
-                    columns[usize::from(limit.scope != "key")].push(format!("{} of {allowed}", dollars(spent)))
+                    let text = format!("{} of {allowed}{}", dollars(spent), reserved_note(limit));
+                    columns[usize::from(limit.scope != "key")].push(text);
                 }
                 None => columns[2].push(limit.by.iter().fold(allowed, |text, label| text + " per " + label)),
             }
@@ -38,12 +39,14 @@ pub(crate) fn budget(budget: &BudgetAnswer, is_terminal: bool) -> String {
     format!("{}\n{}", title(&budget.key, budget.team.as_deref(), &budget.models), limits(&budget.limits, is_terminal))
 }
 
-pub(crate) fn revocation(name: &str, KeyRevocation { kept_limits }: &KeyRevocation) -> String {
-    if kept_limits.is_empty() {
-        return format!("revoked key {name}\n");
+pub(crate) fn revocation(name: &str, KeyRevocation { cancelled_batches, kept_limits }: &KeyRevocation) -> String {
+    let mut text = format!("revoked key {name}\n");
+    text.extend(cancelled_batches.iter().map(|id| format!("cancelled {id}; to undo: tollgate batches resume {id}\n")));
+    if !kept_limits.is_empty() {
+        let kept = kept_limits.join(", ");
+        text += &format!("kept {kept} in case a batch runs again; to delete them, repeat this command\n");
     }
-    let kept = kept_limits.join(", ");
-    format!("revoked key {name}\nkept {kept} for its batch jobs; to delete them, repeat this command when those end\n")
+    text
 }
 
 fn title(name: &str, team: Option<&str>, models: &[String]) -> String {
@@ -58,8 +61,8 @@ fn limits(limits: &[KeyLimit], is_terminal: bool) -> String {
         table::render(["LIMIT", "APPLIES TO", "ALLOWS"], rows, is_terminal)
     } else {
         let rows = limits.iter().map(|limit| {
-            let amount = |units| if limit.limit_usd.is_some() { dollars(units) } else { units.to_string() };
-            let [spent, remaining] = [limit.spent, limit.remaining].map(|units| units.map(amount));
+            let [spent, remaining] = [limit.spent, limit.remaining].map(|units| Some(amount(limit, units?)));
+            let spent = spent.map(|spent| spent + &reserved_note(limit));
             let [spent, remaining, resets] =
                 [spent, remaining, limit.resets_at.clone()].map(|text| or_nothing(text.unwrap_or_default()));
             [limit.name.clone(), audience(limit), allowance(limit), spent, remaining, resets]
@@ -68,6 +71,15 @@ fn limits(limits: &[KeyLimit], is_terminal: bool) -> String {
     };
     let has_budget = limits.iter().any(|limit| limit.limit_usd.is_some() && !limit.by.iter().any(|by| by == "user"));
     if has_budget { table } else { table + "no budget limits this key's total cost\n" }
+}
+
+fn amount(limit: &KeyLimit, units: u64) -> String {
+    if limit.limit_usd.is_some() { dollars(units) } else { units.to_string() }
+}
+
+fn reserved_note(limit: &KeyLimit) -> String {
+    let reserved = limit.reserved.filter(|units| *units > 0);
+    reserved.map(|units| format!(" (+ {} reserved)", amount(limit, units))).unwrap_or_default()
 }
 
 fn audience(limit: &KeyLimit) -> String {

@@ -104,7 +104,8 @@ impl Jobs<'_> {
     /// # Errors
     /// Fails if no leader responds in time. The change may still have been applied.
     pub async fn change(self, group: u8, change: Change) -> Result<Applied, JobError> {
-        match self.node.jobs().call_job_group(group, &JobRequest::Change(change.extended()), REQUEST_TIMEOUT).await? {
+        let change = if self.node.is_finalized() { change.itemized() } else { change.extended() };
+        match self.node.jobs().call_job_group(group, &JobRequest::Change(change), REQUEST_TIMEOUT).await? {
             JobResponse::Applied(applied) => Ok(applied),
             JobResponse::Found(_) => Err(unexpected()),
         }

@@ -273,7 +273,7 @@ impl JobLeader {
 /// Returns the request of a change that hands messages to a worker.
 fn lease_request(change: &mut Change) -> Option<&mut LeaseRequest> {
     match change {
-        Change::Extended(extended) => lease_request(&mut extended.0),
+        Change::Extended(extended) | Change::Itemized(extended) => lease_request(&mut extended.0),
         Change::Lease(request) => Some(request),
         _ => None,
     }
@@ -281,7 +281,7 @@ fn lease_request(change: &mut Change) -> Option<&mut LeaseRequest> {
 
 /// Returns whether a change stores messages or files.
 fn is_upload(change: &Change) -> bool {
-    if let Change::Extended(extended) = change {
+    if let Change::Extended(extended) | Change::Itemized(extended) = change {
         return is_upload(&extended.0);
     }
     matches!(

@@ -177,3 +177,20 @@ fn the_format_of_extension_15_is_stable() {
     let current = record(changes, &[Query::Batch(batch(1))]);
     assert_recorded(include_bytes!("../fixtures/jobs-extensions-15.bin"), &current);
 }
+
+#[test]
+fn the_format_of_the_itemized_rules_is_stable() {
+    let (message, lease) = (batch(1).message(0), 3);
+    let details = CallDetails { is_cost_unknown: true, ..CallDetails::default() };
+    let call = CallSummary { usage: Usage { cost_micros: 6, ..Usage::default() }, details, ..CallSummary::lost() };
+    let result = CallResult::Failed { call, answer: "".into(), retry_in_ms: Some(0) };
+    let mut changes = provider_batch_changes();
+    changes.truncate(3);
+    changes.extend([
+        Change::ReserveCost { message, lease, micros: 9 }.itemized(),
+        Change::CancelMessage(message),
+        Change::Report(vec![Report { message: batch(1).message(1), lease, result }]),
+    ]);
+    let current = record(changes, &[Query::Batch(batch(1))]);
+    std::fs::write("tests/fixtures/jobs-itemized.bin", encode(&current)).unwrap();
+}

@@ -43,7 +43,7 @@ async fn a_renewed_permit_survives_a_crash_and_keeps_its_reservation_open() {
     }
 
     assert_eq!(fixture.settle(&token, 3).await.map(|settled| settled.charged), Ok(2));
-    assert_eq!(fixture.settle(&token, 3).await, Err(SettleReservationError::Expired));
+    assert_eq!(fixture.settle(&token, 3).await, Err(SettleReservationError::AlreadySettled));
     assert_eq!(fixture.node.renew(&token).await, Err(RenewError::Expired));
     assert!(fixture.acquire("u", 1).await.allowed);
 }

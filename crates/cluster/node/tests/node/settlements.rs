@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tollgate_limiter::{Algorithm, Costs, Limit, Unit};
+use tollgate_limiter::{Algorithm, Costs, Limit};
 use tollgate_node::{Request, ReserveOptions, SettleReservationError, Verdict};
 
 use crate::harness::{Fixture, SECOND, limit, quota, settled, token_bucket};
@@ -113,16 +113,23 @@ async fn a_settlement_charges_at_most_ten_bursts_unless_the_limit_says_otherwise
     let cases = [(wide("a"), 1_000), (limit("window", window), 200), (strict, 3), (none, 0)];
     for (limit, max_debt) in cases {
         let name = limit.name.clone();
-        let fixture = Fixture::start(vec![limit, wide("z")]).await;
-        let token = fixture.reservation(&reserve(&fixture, "u", 10, None).await, 10);
-        for actual in [10 + max_debt + 1, 1_000_000_000_000, u64::MAX] {
-            let error = SettleReservationError::TooMuchDebt { limit: name.clone(), max_debt, unit: Unit::default() };
-            assert_eq!(fixture.settle(&token, actual).await, Err(error), "{name} at {actual}");
+        let fixture = Fixture::start(vec![limit]).await;
+        for actual in [10 + max_debt, 10 + max_debt + 1, u64::MAX] {
+            let token = fixture.reservation(&reserve(&fixture, &actual.to_string(), 10, None).await, 10);
+            assert_eq!(fixture.settle(&token, actual).await, Ok(settled(10, actual, 0, max_debt)), "{name}");
         }
-        assert_eq!(left(&fixture, "u").await[1], 90, "nothing is settled");
-        let charged = settled(10, 10 + max_debt, 0, max_debt);
-        assert_eq!(fixture.settle(&token, 10 + max_debt).await, Ok(charged), "{name}");
     }
+}
+
+#[tokio::test]
+async fn usage_beyond_an_expired_reservation_is_charged_once() {
+    let fixture = Fixture::start(vec![wide("a"), wide("z")]).await;
+    let token = fixture.reservation(&reserve(&fixture, "u", 10, Some(Duration::from_secs(5))).await, 10);
+    fixture.clock.pass(5 * SECOND);
+    assert_eq!(fixture.settle(&token, 10).await, Err(SettleReservationError::Expired));
+    assert_eq!(fixture.settle(&token, 40).await, Ok(settled(10, 40, 0, 30)));
+    assert_eq!(fixture.settle(&token, 40).await, Err(SettleReservationError::AlreadySettled));
+    assert_eq!(left(&fixture, "u").await, [60, 60]);
 }
 
 #[tokio::test]

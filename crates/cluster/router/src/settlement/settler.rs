@@ -4,7 +4,7 @@
 //!
 //! - The part with the smallest key decides which settlement wins. The other parts are sent only after it, and under
 //!   the winner's id. A reservation with a single holder has no competitors, so its parts are sent together.
-//! - A settlement that exceeds an enforced limit's `max_debt` is rejected before any part is settled.
+//! - Usage beyond the reservation is charged up to each limit's `max_debt`, even after the reservation has expired.
 
 use std::iter;
 use std::sync::Arc;
@@ -14,11 +14,11 @@ use arc_swap::ArcSwap;
 use futures::future::join_all;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
-use tollgate_limiter::{BucketId, LimitName, Limits, Planted, SettleError, Settlement, SettlementRecord, Unit};
+use tollgate_limiter::{BucketId, Limits, Planted, SettleError, Settlement, SettlementRecord, Unit};
 use tollgate_shard::{SettleFailure, ShardRequest, Unavailable};
 
 use crate::leaders::shard_client::ShardClient;
-use crate::reservation::{DebtBound, PartSettlement, Reservation, UnitsSpent};
+use crate::reservation::{PartSettlement, Reservation, UnitsSpent};
 use crate::settlement::renewer::Renewer;
 
 /// Duration and interval of the retries for a following part whose shard has no leader. They outlast an election.
@@ -61,19 +61,9 @@ pub enum SettleReservationError {
     /// Another request settled it.
     #[error("the reservation is already settled")]
     AlreadySettled,
-    /// The settlement arrived after the reservation expired.
+    /// The settlement arrived after the reservation expired, and has nothing to charge.
     #[error("the reservation has expired")]
     Expired,
-    /// The usage exceeds the reserved amount by more than a limit's `max_debt`.
-    #[error("limit {limit}: a settlement may charge at most {max_debt} {unit} beyond the reserved amount")]
-    TooMuchDebt {
-        /// The limit.
-        limit: LimitName,
-        /// Maximum charge beyond the reserved amount.
-        max_debt: u64,
-        /// The unit that it counts.
-        unit: Unit,
-    },
     /// The reservation has none of this unit, so there is no bucket to charge.
     #[error("the reservation has no {unit}: reserve at least 1 to charge more at settlement")]
     NothingReserved {
@@ -109,7 +99,7 @@ impl Settler {
         spent: &[UnitsSpent],
         (request, renewer): (Option<u128>, &Renewer),
     ) -> Result<Vec<Settled>, SettleReservationError> {
-        self.check_debt(reservation, spent)?;
+        check_reserved(spent)?;
         let mut settlements =
             reservation.settlements(request.unwrap_or_else(|| self.shards.environment.entropy.bits()), spent);
         self.bound_debts(&mut settlements);
@@ -123,16 +113,19 @@ impl Settler {
             "the part with the least key decides"
         );
 
-        let mut settled = self.settle_part(first.settlement).await;
-        // The token does not show renewals. A renewed permit keeps the whole reservation open.
-        if settled == Err(SettleError::Expired.into())
-            && renewer.is_held(reservation).await.ok_or(SettleReservationError::Unavailable)?
-        {
-            settled = self.settle_part(Settlement { follows: true, ..first.settlement }).await;
+        let (mut settled, mut others) = (self.settle_part(first.settlement).await, others.to_vec());
+        if settled == Err(SettleError::Expired.into()) {
+            // The token does not show renewals. A renewed permit keeps the whole reservation open.
+            if renewer.is_held(reservation).await.ok_or(SettleReservationError::Unavailable)? {
+                settled = self.settle_part(Settlement { follows: true, ..first.settlement }).await;
+            } else if settlements.iter().any(|part| has_excess(&part.settlement)) {
+                others.iter_mut().for_each(|part| part.settlement = late(part.settlement));
+                settled = self.settle_part(late(first.settlement)).await;
+            }
         }
         match settled {
             Ok(decided) => {
-                let followed = self.follow(others, first.settlement.request).await;
+                let followed = self.follow(&others, first.settlement.request).await;
 
                 // Report no effect for a part that is still unsettled, because it may never settle.
                 let followed = others.iter().zip(followed).map(|(part, done)| (&part.unit, done.unwrap_or_default()));
@@ -141,7 +134,7 @@ impl Settler {
             }
             Err(SettleFailure::Refused(SettleError::AlreadySettled(record))) => {
                 // The earlier settlement may have been interrupted.
-                self.follow(&as_recorded(first, others, record), record.request).await;
+                self.follow(&as_recorded(first, &others, record), record.request).await;
                 Err(SettleReservationError::AlreadySettled)
             }
             Err(failure) => Err(failure.into()),
@@ -155,10 +148,13 @@ impl Settler {
         reservation: &Reservation,
         spent: &[UnitsSpent],
     ) -> Result<Vec<Unrefunded>, SettleReservationError> {
-        self.check_debt(reservation, spent)?;
+        check_reserved(spent)?;
         let mut settlements = reservation.settlements(reservation.id, spent);
         self.bound_debts(&mut settlements);
-        let results = join_all(settlements.iter().map(|part| self.settle_part(part.settlement))).await;
+        let on_time_or_late = |part: &PartSettlement| {
+            self.settle_part(if has_excess(&part.settlement) { late(part.settlement) } else { part.settlement })
+        };
+        let results = join_all(settlements.iter().map(on_time_or_late)).await;
 
         let mut unrefunded = Vec::new();
         for (PartSettlement { settlement, .. }, result) in settlements.iter().zip(results) {
@@ -243,28 +239,7 @@ impl Settler {
         response.ok().flatten().unwrap_or(Err(SettleFailure::Unavailable(Unavailable)))
     }
 
-    /// Rejects a settlement that would exceed a limit's `max_debt`, before any part is settled.
-    fn check_debt(&self, reservation: &Reservation, spent: &[UnitsSpent]) -> Result<(), SettleReservationError> {
-        let limits = self.limits.load();
-        for UnitsSpent { unit, reserved, actual } in spent {
-            if *reserved == 0 && *actual > 0 {
-                return Err(SettleReservationError::NothingReserved { unit: unit.clone() });
-            }
-            let charged = reservation.parts.iter().filter(|part| part.unit == *unit && part.receipt.units > 0);
-            let bounds = charged.filter_map(|part| {
-                part.inline.clone().or_else(|| DebtBound::of(limits.with_id(part.receipt.bucket.limit)?))
-            });
-            let debt = actual.saturating_sub(*reserved);
-            if let Some(exceeded) = bounds.filter(|bound| !bound.is_shadow).find(|bound| debt > bound.max_debt) {
-                let DebtBound { limit, max_debt, .. } = exceeded;
-                return Err(SettleReservationError::TooMuchDebt { limit, max_debt, unit: unit.clone() });
-            }
-        }
-        Ok(())
-    }
-
-    /// Caps each part's debt at its limit's `max_debt`. Inline limits already carry their bounds. A shadow limit
-    /// rejects no settlement, so without the cap its buckets could be in debt for years once it is enforced.
+    /// Caps each part's debt at its limit's `max_debt`. Inline limits already carry their bounds.
     fn bound_debts(&self, parts: &mut [PartSettlement]) {
         let limits = self.limits.load();
         for PartSettlement { settlement, .. } in
@@ -274,6 +249,22 @@ impl Settler {
             settlement.max_debt = limit.and_then(|limit| limit.max_debt()).unwrap_or(u64::MAX);
         }
     }
+}
+
+/// Rejects usage in a unit that has no bucket, before any part is settled.
+fn check_reserved(spent: &[UnitsSpent]) -> Result<(), SettleReservationError> {
+    let unreserved = spent.iter().find(|spent| spent.reserved == 0 && spent.actual > 0);
+    unreserved.map_or(Ok(()), |spent| Err(SettleReservationError::NothingReserved { unit: spent.unit.clone() }))
+}
+
+/// Returns whether a part has usage beyond its reservation.
+fn has_excess(Settlement { receipt, actual, .. }: &Settlement) -> bool {
+    !receipt.is_of_permit() && (1..*actual).contains(&receipt.units)
+}
+
+/// Returns the settlement of an expired part, which can charge but not refund.
+fn late(settlement: Settlement) -> Settlement {
+    Settlement { follows: true, actual: settlement.actual.max(settlement.receipt.units), ..settlement }
 }
 
 /// Returns the other parts' settlements after an earlier request settled the first part. That request's usage is known

@@ -51,3 +51,47 @@ fn a_lost_lease_stays_charged_and_a_higher_maximum_resumes_the_batch() {
     assert!(group.reserve(leased[0], 41) && !group.reserve(leased[2], 1));
     assert_eq!(group.progress(1).details.unaffordable_micros, None);
 }
+
+#[test]
+fn every_attempt_is_billed_once_and_estimates_are_shown() {
+    let (mut group, leased) = capped();
+    let estimate =
+        CallSummary { details: CallDetails { is_cost_unknown: true, ..CallDetails::default() }, ..costing(4) };
+    let retried = |call| CallResult::Failed { call, answer: Bytes::new(), retry_in_ms: Some(0) };
+    group.report(leased[0], retried(costing(1)));
+    group.make(Change::Cancel(batch(1)));
+    group.report(leased[1], retried(costing(2)));
+    group.make(Change::EndWorker(worker(1)));
+    for leased in leased {
+        group.report(leased, retried(estimate.clone()));
+    }
+    assert_eq!((group.progress(1).usage.cost_micros, group.progress(1).estimated_micros()), (7, 4));
+}
+
+#[test]
+fn a_cancelled_call_holds_its_worst_case_only_until_its_report() {
+    let (mut group, leased) = capped();
+    group.make(Change::CancelMessage(leased[0].id));
+    assert!(!group.reserve(leased[1], 60));
+    assert_eq!(group.progress(1).phase, BatchPhase::Running);
+    group.report(leased[0], CallResult::Succeeded(costing(10), Bytes::new()));
+    assert!(group.reserve(leased[1], 90) && !group.reserve(leased[2], 1));
+}
+
+#[test]
+fn a_cancelled_call_whose_worker_is_gone_does_not_keep_the_batch_waiting() {
+    let (mut group, leased) = capped();
+    group.make(Change::CancelMessage(leased[0].id));
+    group.make(Change::EndWorker(worker(1)));
+    let leased = group.lease(2, 1)[0];
+    assert!(!group.reserve(leased, 60));
+    assert_eq!(group.progress(1).details.unaffordable_micros, Some(60));
+}
+
+#[test]
+fn a_call_that_a_shutdown_interrupts_is_billed_but_uses_no_attempt() {
+    let (mut group, leased) = capped();
+    let call = CallSummary { usage: costing(5).usage, ..CallSummary::interrupted() };
+    group.report(leased[0], CallResult::Failed { call, answer: Bytes::new(), retry_in_ms: Some(0) });
+    assert_eq!((group.lease(1, 1)[0].attempt, group.progress(1).usage.cost_micros), (1, 5));
+}

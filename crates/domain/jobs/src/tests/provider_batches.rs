@@ -64,10 +64,9 @@ fn members_outlive_their_worker_and_their_cancellation() {
 fn a_message_that_was_cancelled_while_it_ran_is_billed_once() {
     let (mut group, leased) = leased(2);
     group.make(Change::CancelMessage(leased[0].id));
-    let usage = Usage { input_tokens: 1, output_tokens: 2, cost_micros: 3 };
     for _ in 0..2 {
-        group.make(Change::BillCancelled(leased.iter().map(|leased| (leased.id, usage)).collect()));
-        assert_eq!(group.progress(1).usage, usage);
+        assert!(!group.report(leased[0], CallResult::Succeeded(costing(3), Bytes::new())));
+        assert_eq!(group.progress(1).usage.cost_micros, 3);
     }
 }
 

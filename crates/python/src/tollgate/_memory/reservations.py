@@ -31,6 +31,18 @@ class _Reservation(NamedTuple):
         held = (part.bucket.permit(part.receipt, now) for part in self.parts if isinstance(part.bucket, Permitted))
         return self.expires <= now and not any(held)
 
+    def has_excess(self, actuals: Mapping[str, int]) -> bool:
+        """Whether a limit must be charged beyond the reservation."""
+        rules = (part.match.rule for part in self.parts)
+        return any(not rule.is_of_permits and actuals[rule.unit] > self.costs[rule.unit] for rule in rules)
+
+
+def _check_reserved(reservation: _Reservation, actuals: Mapping[str, int]) -> None:
+    for unit, reserved in reservation.costs.items():
+        if actuals[unit] and not reserved:
+            problem = f"the reservation has no {unit}: reserve at least 1 to charge more at settlement"
+            raise Refused(422, problem, unit_field("actual", unit))
+
 
 def lifetime(rules: Sequence[Rule], requested: Optional[int]) -> int:
     """The lifetime of a reservation. It covers the longest permit."""
@@ -78,16 +90,19 @@ class Reservations:
         actuals, name = amounts(body, "actual"), _name(body)
         require(actuals, "actual", "is missing: report the usage in `actual` or `actuals`")
         reservation = self._open.entries.get(name)
-        if reservation is None or reservation.is_idle(now):
+        if reservation is None:
             raise self._ids.not_open(name, now)
-        actuals = {**reservation.costs, **actuals}
-        self._check_debt(reservation, actuals)
+        actuals, is_late = {**reservation.costs, **actuals}, reservation.is_idle(now)
+        _check_reserved(reservation, actuals)
+        if is_late and not reservation.has_excess(actuals):
+            raise self._ids.not_open(name, now)
         del self._open.entries[name]
 
         units = {}
         for unit, reserved in reservation.costs.items():
             parts = [part for part in reservation.parts if part.match.rule.unit == unit]
-            returned = min((self.refund(part, reserved - actuals[unit], now) for part in parts), default=0)
+            unused = 0 if is_late else reserved - actuals[unit]
+            returned = min((self.refund(part, unused, now) for part in parts), default=0)
             charged = max((self._charge(part, actuals[unit] - reserved, now) for part in parts), default=0)
             units[unit] = SettledUnits(actual=actuals[unit], charged=charged, reserved=reserved, returned=returned)
         requests = units.pop("requests")
@@ -108,18 +123,6 @@ class Reservations:
             return 0
         self._limiter.queues.wake(key)
         return part.bucket.refund_latest(part.receipt, units, now)
-
-    def _check_debt(self, reservation: _Reservation, actuals: Mapping[str, int]) -> None:
-        for unit, reserved in reservation.costs.items():
-            field = unit_field("actual", unit)
-            if actuals[unit] and not reserved:
-                raise Refused(
-                    422, f"the reservation has no {unit}: reserve at least 1 to charge more at settlement", field
-                )
-            for rule in filter(None, map(self._debt_rule, reservation.parts)):
-                if rule.unit == unit and not rule.is_shadow and actuals[unit] - reserved > rule.max_debt:
-                    problem = f"a settlement may charge at most {rule.max_debt} {unit} beyond the reserved amount"
-                    raise Refused(422, f"limit {rule.name}: {problem}", field)
 
     def _charge(self, part: Ruling, debt: int, now: int) -> int:
         rule = self._debt_rule(part)

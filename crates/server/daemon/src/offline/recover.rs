@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 use futures::future::join_all;
-use tollgate_llm_proxy::Ledger;
+use tollgate_llm_proxy::{Ledger, copy_journals};
 use tollgate_metadata::state::Successor;
 use tollgate_node::{Clock, Entropy};
 use tollgate_recovery::{Recovery, RecoveryError};
@@ -18,7 +18,7 @@ use super::replacing::{self, Target};
 use super::{OfflineError, next_steps, recovery_report};
 use crate::lost_peers;
 use crate::pause_notice::PAUSE_EXPLANATION;
-use crate::serve::CALLS;
+use crate::serve::{CALLS, JOURNALS};
 
 /// A member that does not respond within this time counts as stopped.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -92,6 +92,7 @@ pub async fn recover(args: &RecoverArgs, is_json: bool) -> Result<(), OfflineErr
         let successor = Successor { cluster, node: own.node, peer, instance: own.instance, at_ms, backup_ms: None };
         for other in &args.data[1..] {
             Ledger::copy_saved_spend(other.join(CALLS), data.join(CALLS))
+                .and_then(|()| copy_journals(&other.join(JOURNALS), &data.join(JOURNALS)))
                 .map_err(|error| OfflineError::Source { path: data.clone(), source: error.into() })?;
         }
         let is_paused = recovery.metadata().is_paused();

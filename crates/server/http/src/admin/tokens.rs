@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use axum::extract::State;
+use axum::extract::{Extension, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use tollgate_api::{Problem, TokenAnswer, TokenList, TokenRequest, TokenScope};
-use tollgate_api_service::ApiService;
+use tollgate_api_service::{ApiService, Permissions};
 use tollgate_auth::{Scope, Scopes, Token};
+use tollgate_job_service::JobService;
 
 use crate::body::Json;
 use crate::llm::keys;
@@ -91,7 +92,8 @@ pub(crate) async fn list(State(api_service): State<Arc<ApiService>>) -> axum::Js
 
 /// Revokes an API token.
 ///
-/// Once this request succeeds, no node accepts the token.
+/// Once this request succeeds, no node accepts the token. If it is the only secret of an LLM key, the key's batches are
+/// cancelled.
 #[cfg_attr(test, utoipa::path(
     delete, path = "/v1/tokens/{id}", params(("id" = String, Path, description = "ID of the token")),
     responses(
@@ -102,8 +104,14 @@ pub(crate) async fn list(State(api_service): State<Arc<ApiService>>) -> axum::Js
 ))]
 pub(crate) async fn revoke(
     State(api_service): State<Arc<ApiService>>,
+    Extension(jobs): Extension<Arc<JobService>>,
+    Extension(permissions): Extension<Permissions>,
     Name(id): Name,
 ) -> Result<StatusCode, ProblemResponse> {
+    let key = keys::ending_with(&api_service, &id);
     api_service.node().token_admin().revoke(id).await.map_err(|error| change_problem(&error))?;
+    if let Some(key) = key {
+        keys::cancel_batches(&jobs.open_for(permissions), &key).await?;
+    }
     Ok(StatusCode::NO_CONTENT)
 }

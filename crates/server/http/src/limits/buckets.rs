@@ -9,6 +9,7 @@ use tollgate_api::{
     AcquireRequest, BucketAnswer, DEFAULT_PREFIX, Problem, ResetAnswer, parse_json, validate_labels, validate_prefix,
 };
 use tollgate_limiter::{Limit, Region};
+use tollgate_llm_proxy::LlmProxy;
 use tollgate_node::BucketReading;
 
 use super::hidden_labels::HiddenLabels;
@@ -137,6 +138,7 @@ pub(super) fn find(api_service: &ApiService, name: &str) -> Result<Arc<Limit>, P
 ))]
 pub(crate) async fn get(
     State(api_service): State<Arc<ApiService>>,
+    Extension(proxy): Extension<Arc<LlmProxy>>,
     Extension(permissions): Extension<Permissions>,
     Name(name): Name,
     Parameters(parameters): Parameters,
@@ -153,6 +155,13 @@ pub(crate) async fn get(
     bucket.labels.extend(bound.map(|(name, value)| (name.clone(), value.clone())));
     let omitted = omitted_header(&limit, &bucket.labels);
     let mut answer = read(&api_service, &permissions, &limit, bucket).await?;
+    if limit.is_budget() {
+        let region = answer.labels.get(Region::LABEL).and_then(|name| api_service.node().region(name));
+        let read = proxy.read_budget(region.as_ref(), &name, &answer.prefix, &answer.labels).await;
+        if let Some((BucketReading { status, used, .. }, reserved)) = read.map_err(|error| refusal(&error))? {
+            (answer.used, answer.reserved, answer.remaining) = (used, Some(reserved), status.remaining);
+        }
+    }
     hidden.hide(&mut answer.labels);
     Ok((omitted, axum::Json(answer)))
 }
@@ -187,6 +196,7 @@ pub(super) async fn read(
         labels: bucket.labels,
         limit: status.limit,
         used,
+        reserved: None,
         credits,
         remaining: status.remaining,
         retry_after_ms: wait_ms(&status),

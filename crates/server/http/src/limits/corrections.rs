@@ -174,7 +174,7 @@ async fn read_changed(
 
 /// Reconciles a budget's bucket with the spend ledger.
 ///
-/// Frees the usage that neither the ledger nor a call in flight explains, such as the reservations of a crashed node. If
+/// Frees the usage that corrections have added, and with `free_lost` that of calls that a crash has interrupted. If
 /// the ledger has more, raises the usage to it, but never for calls from before the budget began or was reset. Pass all
 /// of the limit's `by` labels as query parameters. An empty value selects the calls without that label. All nodes must
 /// be up.
@@ -201,7 +201,7 @@ pub(crate) async fn reconcile(
     Extension(permissions): Extension<Permissions>,
     Name(name): Name,
     Parameters(parameters): Parameters,
-    OptionalJson(ReconcileRequest { dry_run }): OptionalJson<ReconcileRequest>,
+    OptionalJson(request): OptionalJson<ReconcileRequest>,
 ) -> Result<axum::Json<ReconcileAnswer>, ProblemResponse> {
     let (limit, region, mut bucket) = select(proxy.api_service(), &name, parameters)?;
     if limit.entitling_labels().next().is_some() {
@@ -215,7 +215,7 @@ pub(crate) async fn reconcile(
 
     // The ledger does not distinguish an empty label from an absent one, and calls have no empty `user`.
     bucket.labels.retain(|label, value| !value.is_empty() || !limit.counts_by(label));
-    let reconciled = tollgate_llm_proxy::reconcile(&proxy, &limit, (region.as_ref(), &bucket), dry_run).await;
+    let reconciled = tollgate_llm_proxy::reconcile(&proxy, &limit, (region.as_ref(), &bucket), &request).await;
     Ok(axum::Json(reconciled.map_err(|error| reconcile_problem(&error))?))
 }
 

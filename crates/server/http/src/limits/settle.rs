@@ -83,7 +83,8 @@ pub(crate) async fn renew(
 
 /// Settles a reservation.
 ///
-/// Refunds unused units, or charges usage beyond the reservation. A second settlement returns 409.
+/// Refunds unused units, or charges usage beyond the reservation, up to each limit's `max_debt`. That usage is charged
+/// even after the reservation has expired. A second settlement returns 409.
 #[cfg_attr(test, utoipa::path(
     post, path = "/v1/settle", request_body = SettleRequest,
     responses(
@@ -91,9 +92,9 @@ pub(crate) async fn renew(
         (status = 400, description = "The request is invalid"),
         (status = 404, description = "The reservation is unknown"),
         (status = 409, description = "The reservation was already settled"),
-        (status = 410, description = "The reservation has expired and was charged in full"),
+        (status = 410, description = "The reservation has expired and was charged in full, and the usage does not exceed it"),
         (status = 413, description = "The request body is too large"),
-        (status = 422, description = "The usage exceeds the limit's `max_debt`, or is in a unit that was not reserved; nothing was settled"),
+        (status = 422, description = "The usage is in a unit that was not reserved; nothing was settled"),
         (status = 503, description = "The outcome is unknown. A retry returns 409 if this settlement succeeded, and 200 otherwise"),
     )
 ))]

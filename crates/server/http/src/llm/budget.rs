@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use axum::extract::State;
 use axum::{Extension, Json};
 use jiff::Timestamp;
 use tollgate_api::{BudgetAnswer, KeyLimit, Problem, validate_labels};
@@ -11,7 +10,8 @@ use tollgate_api_service::{ApiService, Permissions, TOKEN_LABEL};
 use tollgate_config::document_from_limit;
 use tollgate_limiter::{Algorithm, BUDGET_UNITS, BucketStatus, Limit, Pattern, Selector, ShardTime, endpoint_of_route};
 use tollgate_llm::{ALLOWED_MODELS_LABEL, COST_UNIT, MODEL_LABEL, PROVIDER_LABEL, ROUTE_LABEL, TEAM_LABEL, USER_LABEL};
-use tollgate_llm_proxy::user_label;
+use tollgate_llm_proxy::{LlmProxy, user_label};
+use tollgate_node::BucketReading;
 use tollgate_text::decimal_dollars;
 
 use crate::parameters::Parameters;
@@ -41,7 +41,7 @@ const CLOCK_SKEW_NS: i64 = 7_200 * SECOND_NS;
     )
 ))]
 pub(crate) async fn get(
-    State(api_service): State<Arc<ApiService>>,
+    Extension(proxy): Extension<Arc<LlmProxy>>,
     Extension(permissions): Extension<Permissions>,
     parameters: Parameters,
 ) -> Result<Json<BudgetAnswer>, ProblemResponse> {
@@ -61,7 +61,7 @@ pub(crate) async fn get(
         }
     }
 
-    let limits = holder.read(&api_service, holder.limits(&api_service)).await?;
+    let limits = holder.read(&proxy, holder.limits(proxy.api_service())).await?;
     let (team, models) = (holder.bound.get(TEAM_LABEL).cloned(), allowed_models(&holder.bound));
     Ok(Json(BudgetAnswer { key, team, models, limits }))
 }
@@ -170,22 +170,22 @@ impl Holder {
     }
 
     /// Describes limits, with the usage of those in which the holder's labels select one bucket.
-    pub(super) async fn read(
-        &self,
-        api_service: &ApiService,
-        limits: Vec<Arc<Limit>>,
-    ) -> Result<Vec<KeyLimit>, Problem> {
+    pub(super) async fn read(&self, proxy: &LlmProxy, limits: Vec<Arc<Limit>>) -> Result<Vec<KeyLimit>, Problem> {
         let mut described = Vec::new();
         for limit in limits {
             let (mut entry, labels) = (self.describe(&limit), self.labels_for(&limit));
             if entry.by.iter().all(|label| labels.contains_key(label)) {
-                let status = api_service.node().buckets().status(&entry.name, &self.prefix, labels).await;
-                let Some(status) = status.map_err(|error| refusal(&error))? else { continue };
-                let (remaining, spent) = (status.remaining, status.limit.saturating_sub(status.remaining));
+                let read = proxy.read_budget(None, &entry.name, &self.prefix, labels).await;
+                let Some((BucketReading { status, used, .. }, reserved)) = read.map_err(|error| refusal(&error))?
+                else {
+                    continue;
+                };
+                let (remaining, spent) = (status.remaining, used - reserved);
+                (entry.reserved, entry.reserved_usd) = (Some(reserved), in_dollars(&limit, reserved));
                 (entry.limit, entry.limit_usd) = (status.limit, in_dollars(&limit, status.limit));
                 (entry.spent, entry.spent_usd) = (Some(spent), in_dollars(&limit, spent));
                 (entry.remaining, entry.remaining_usd) = (Some(remaining), in_dollars(&limit, remaining));
-                entry.resets_at = reset_time(&limit, &status, api_service.node().wall_ms());
+                entry.resets_at = reset_time(&limit, &status, proxy.api_service().node().wall_ms());
             }
             described.push(entry);
         }

@@ -19,7 +19,9 @@ use tollgate_api_service::{ApiService, Permissions};
 use tollgate_auth::{Scope, Token};
 use tollgate_job_service::JobService;
 use tollgate_llm::TEAM_LABEL;
+use tollgate_llm_proxy::LlmProxy;
 
+pub(crate) use self::changes::cancel_batches;
 pub(crate) use self::definition::limits_of_keys;
 use super::budget::{Holder, allowed_models};
 use crate::body::Json;
@@ -37,6 +39,14 @@ const OPEN_WARNING: &str = "this node accepts calls without a key, and those byp
 /// Returns whether a key has this name.
 pub(crate) fn exists(api_service: &ApiService, name: &str) -> bool {
     api_service.node().tokens().iter().any(|(_, token)| token.name == name && Key::of(token).is_some())
+}
+
+/// Returns the name of the key with batch jobs whose only token has this ID, if there is one.
+pub(crate) fn ending_with(api_service: &ApiService, id: &str) -> Option<String> {
+    let tokens = api_service.node().tokens();
+    let keys = || tokens.iter().filter(|(_, token)| Key::of(token).is_some());
+    let (_, token) = keys().find(|(other, token)| *other == id && token.scopes.allow(Scope::Jobs))?;
+    (keys().filter(|(_, other)| other.name == token.name).count() == 1).then(|| token.name.clone())
 }
 
 /// Creates an LLM key with its budgets and rate limits.
@@ -71,6 +81,7 @@ pub(crate) async fn create(
 ))]
 pub(crate) async fn list(
     State(api_service): State<Arc<ApiService>>,
+    Extension(proxy): Extension<Arc<LlmProxy>>,
     parameters: Parameters,
 ) -> Result<axum::Json<KeyList>, ProblemResponse> {
     let [team] = parameters.only(["team"])?;
@@ -84,9 +95,9 @@ pub(crate) async fn list(
         let mut reads = Vec::new();
         for (id, token, key) in chunk {
             let limits = [key.own_limits(&present.limits), key.team_limits(&present.limits)].concat();
-            let api_service = &api_service;
+            let (api_service, proxy) = (&api_service, &proxy);
             reads.push(async move {
-                Ok::<_, Problem>(answer(api_service, id, token, holder(token).read(api_service, limits).await?))
+                Ok::<_, Problem>(answer(api_service, id, token, holder(token).read(proxy, limits).await?))
             });
         }
         keys.extend(try_join_all(reads).await?);
@@ -105,12 +116,13 @@ pub(crate) async fn list(
 ))]
 pub(crate) async fn get(
     State(api_service): State<Arc<ApiService>>,
+    Extension(proxy): Extension<Arc<LlmProxy>>,
     Name(name): Name,
 ) -> Result<axum::Json<KeyAnswer>, ProblemResponse> {
     let present = current(&api_service)?;
     let (id, token, _) = find(&present, &name)?;
     let holder = holder(token);
-    let limits = holder.read(&api_service, holder.limits(&api_service)).await?;
+    let limits = holder.read(&proxy, holder.limits(&api_service)).await?;
     Ok(axum::Json(answer(&api_service, id, token, limits)))
 }
 
@@ -166,10 +178,10 @@ pub(crate) async fn rotate(
     Ok(axum::Json(KeyAnswer { token: Some(secret), ..changed(&api_service, &id, &token) }))
 }
 
-/// Revokes an LLM key and deletes its limits.
+/// Revokes an LLM key, cancels its batches and deletes its limits.
 ///
-/// Team budgets and recorded spend remain. A key that may submit batch jobs keeps its limits until this request is
-/// repeated after its batches have ended.
+/// Team budgets and recorded spend remain. A key that may submit batch jobs keeps its limits, so that a resumed batch stays
+/// within them. Repeat the request after its batches have ended, to delete those too.
 #[cfg_attr(test, utoipa::path(
     delete, path = "/v1/keys/{name}", params(("name" = String, Path, description = "Name of the key")),
     responses(

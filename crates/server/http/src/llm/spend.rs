@@ -46,7 +46,7 @@ type Filters = Vec<(SpendDimension, Vec<String>)>;
     get, path = "/v1/spend",
     params(
         ("by" = Option<String>, Query, description = "Comma-separated dimensions: `team` (default), `key`, `user`, `model`, `provider`, `prefix`, `day`"),
-        ("since" = Option<String>, Query, description = "First day: a date, a month, an RFC 3339 time, a duration such as `7d`, `today`, `yesterday`, `week` or `month`. Defaults to the start of the month of `until`"),
+        ("since" = Option<String>, Query, description = "First day: a date, a month, midnight as an RFC 3339 time, a duration such as `7d`, `today`, `yesterday`, `week` or `month`. Defaults to the start of the month of `until`"),
         ("until" = Option<String>, Query, description = "Last day, inclusive, in the same forms. Defaults to today"),
         ("team" = Option<String>, Query, description = "Count only this team"),
         ("key" = Option<String>, Query, description = "Count only the key or API token with this name"),
@@ -76,7 +76,7 @@ pub(crate) async fn get(
     let is_csv = wants_csv(format.as_deref(), &headers)?;
     let names: Vec<_> = by.as_deref().unwrap_or("team").split(',').map(|name| name.trim().to_owned()).collect();
     let now = Timestamp::from_millisecond(proxy.api_service().node().wall_ms()).unwrap_or_default();
-    let days = days::range(since.as_deref(), until.as_deref(), now, &TimeZone::UTC).map_err(Problem::from)?;
+    let days = days::whole_days(since.as_deref(), until.as_deref(), now, &TimeZone::UTC).map_err(Problem::from)?;
 
     let mut filters = visible(proxy.api_service(), &permissions, scope)?;
     let values = [team, key, user.map(user_label), model, provider, prefix];

@@ -2,15 +2,44 @@
 
 use std::ops::RangeInclusive;
 
-use jiff::civil::{Date, date};
+use jiff::civil::{Date, Time, date};
 use jiff::tz::TimeZone;
 use jiff::{SignedDuration, Span, Timestamp};
 use tollgate_api::{FieldError, Period};
 
 const EPOCH: Date = date(1970, 1, 1);
 
-const EXPECTED: &str = "must be a date (2026-03-01), a month (2026-03), a time with an offset (2026-03-01T12:00:00Z), \
-    a duration (7d, 1h), `today`, `yesterday`, `week` or `month`";
+const EXPECTED: &str = "must be a date (2026-03-01), a month (2026-03), a midnight with an offset (2026-03-01T00:00:00Z), \
+    a duration (7d), `today`, `yesterday`, `week` or `month`";
+
+/// Like [`range`], for a report that has only the totals of whole days. It rejects a range that ends within a day.
+pub(crate) fn whole_days(
+    since: Option<&str>,
+    until: Option<&str>,
+    now: Timestamp,
+    zone: &TimeZone,
+) -> Result<RangeInclusive<i32>, FieldError> {
+    let days = range(since, until, now, zone)?;
+    let is_midnight = |time| zone.to_datetime(time).time() == Time::midnight();
+    for (field, text) in [("since", since), ("until", until)] {
+        let text = text.unwrap_or("today").trim();
+        let is_whole = match text.parse::<Timestamp>() {
+            // A day's last second stands for its end, and no usage follows the present.
+            Ok(time) if field == "until" => {
+                time >= now || is_midnight(time) || Timestamp::from_second(time.as_second() + 1).is_ok_and(is_midnight)
+            }
+            Ok(time) => is_midnight(time),
+            Err(_) => text.parse::<Period>().is_err() || ["d", "w", "mo"].iter().any(|unit| text.ends_with(unit)),
+        };
+        if !is_whole {
+            let zone = name(zone);
+            let problem =
+                format!("this report has whole days ({zone}), not hours; use a date, `today` or a number of days");
+            return Err(FieldError::new(field, problem));
+        }
+    }
+    Ok(days)
+}
 
 /// Returns the days, counted from 1970, that overlap the requested range.
 pub(crate) fn range(
@@ -78,7 +107,7 @@ mod tests {
     use super::*;
 
     fn resolve(since: Option<&str>, until: Option<&str>) -> String {
-        let days = range(since, until, "2024-03-06T00:30:00Z".parse().expect("a time"), &TimeZone::UTC);
+        let days = whole_days(since, until, "2024-03-06T00:30:00Z".parse().expect("a time"), &TimeZone::UTC);
         days.map_or_else(|error| error.field, |days| format!("{} {}", text(*days.start()), text(*days.end())))
     }
 
@@ -87,13 +116,17 @@ mod tests {
         for (since, until, expected) in [
             (None, None, "2024-03-01 2024-03-06"),
             (Some("today"), None, "2024-03-06 2024-03-06"),
-            (Some("1h"), None, "2024-03-05 2024-03-06"),
+            (Some("1h"), None, "since"),
+            (Some("24h"), None, "since"),
+            (Some("2024-03-02T00:30:00+01:00"), None, "since"),
+            (None, Some("2024-03-02T12:00:00Z"), "until"),
+            (None, Some("2024-03-02T23:59:59Z"), "2024-03-01 2024-03-02"),
             (Some("7d"), Some("yesterday"), "2024-02-28 2024-03-05"),
             (Some("week"), None, "2024-03-04 2024-03-06"),
             (Some("1mo"), None, "2024-02-06 2024-03-06"),
             (None, Some("2024-02"), "2024-02-01 2024-02-29"),
             (Some("0001-01-01"), Some("9999-12-31"), "0001-01-01 9999-12-31"),
-            (Some("2024-03-02T00:30:00+01:00"), Some("2024-03-04T00:00:00Z"), "2024-03-01 2024-03-03"),
+            (Some("2024-03-02T01:00:00+01:00"), Some("2024-03-04T00:00:00Z"), "2024-03-02 2024-03-03"),
         ] {
             assert_eq!(resolve(since, until), expected);
         }

@@ -15,6 +15,7 @@ use crate::conversation::operation_of;
 use crate::defaults::{Defaults, check_parameters};
 use crate::documents;
 use crate::error::JobRequestError;
+use crate::quote::with_destination;
 use crate::upload::{Upload, UploadKey, UploadRules};
 
 /// Maximum length of a forwarded header, which is stored with the batch.
@@ -98,7 +99,9 @@ impl JobService {
         }
 
         headers.retain(|(name, _)| may_forward(name, self.permissions.is_bound()));
-        let defaults = defaults(&request, headers)?.encode(&columns)?;
+        let defaults = defaults(&request, headers)?;
+        let inherited_bytes = defaults.encode(&columns)?.len();
+        let defaults = with_destination(self.node(), defaults, &queue.settings).encode(&columns)?;
         let batch = NewBatch {
             id: self.node().jobs().new_batch_id(&name)?,
             queue: name,
@@ -123,6 +126,7 @@ impl JobService {
             UploadRules {
                 admission: Admission::new(&self.proxy, queue.settings, is_dry_run),
                 has_system_prompt: request.system_prompt.is_some_and(|text| !text.is_empty()),
+                inherited_bytes,
                 skips_invalid,
                 endpoint,
                 priority: request.priority,
@@ -155,7 +159,6 @@ fn defaults(request: &BatchRequest, headers: Vec<(String, String)>) -> Result<De
         return Err(FieldError::new(name.clone(), format!("must be at most {MAX_HEADER_BYTES} ASCII characters")));
     }
     Ok(Defaults {
-        batch_api: false,
         model: request.model.clone(),
         system_prompt: request.system_prompt.clone(),
         parameters: request.parameters.clone().unwrap_or_default(),
@@ -163,5 +166,6 @@ fn defaults(request: &BatchRequest, headers: Vec<(String, String)>) -> Result<De
             .into_iter()
             .filter(|(name, value)| (name.as_str(), value.as_str()) != IMPLIED_HEADER)
             .collect(),
+        ..Defaults::default()
     })
 }

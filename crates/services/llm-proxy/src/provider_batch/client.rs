@@ -128,7 +128,15 @@ impl BatchClient {
         if let Some(cap) = receipt.cap {
             prepared.set_cap(cap);
         }
-        let request = prepared.encode(&self.candidate.model.name, false);
+        let mut request = prepared.encode(&self.candidate.model.name, false);
+
+        // The receipt does not say whether Tollgate has added the bound on its searches.
+        if let Some((_, searches)) = receipt.tariff.and_then(|tariff| tariff.searches())
+            && digest(&request) != receipt.digest
+        {
+            prepared.bound_searches(searches);
+            request = prepared.encode(&self.candidate.model.name, false);
+        }
         let is_same = prepared.operation == self.operation && digest(&request) == receipt.digest;
         is_same.then(|| batch_request(self.operation, custom_id, &request))
     }

@@ -1,5 +1,6 @@
 //! Chooses a call's provider, and reserves its worst case at the batch price.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,11 +10,12 @@ use tollgate_llm::{
     CallBody, CallRecord, Candidate, Charge, Failure, OnLimit, Operation, ProviderKind, Resolved, Tariff,
     batch_request_size, order,
 };
-use tollgate_node::BudgetHold;
+use tollgate_node::{BudgetHold, Reservation};
 
 use super::receipt::{Destination, Receipt, digest, pause_name};
 use crate::LlmProxy;
 use crate::bill::spend_labels;
+use crate::budget_reading::window_key;
 use crate::call::{Attempts, Call, CostLimit};
 use crate::call_error::CallError;
 use crate::caller::Caller;
@@ -192,8 +194,7 @@ impl Caller {
         let mut recorded = std::mem::take(&mut rates.recorded);
         budgets.iter_mut().for_each(|budgets| recorded.append(&mut budgets.recorded));
         let (reservation, hold) = budgets.map(Reserved::detach).unwrap_or_default();
-        let parts = reservation.iter().flat_map(|reservation| &reservation.parts);
-        let holds = parts.map(|part| (part.receipt.bucket.key.bits(), part.receipt.units)).collect();
+        let holds = self.holds_of(reservation.as_ref(), at_ms);
 
         let request = prepared.encode(&candidate.model.name, false);
 
@@ -219,6 +220,17 @@ impl Caller {
             receipt: receipt.to_bytes(),
             admission: BatchAdmission { rates: Some(rates), _hold: hold },
         })
+    }
+
+    /// Returns the reserved units under the key of each bucket, and under that of its current window.
+    fn holds_of(&self, reservation: Option<&Reservation>, at_ms: i64) -> Vec<(u128, u64)> {
+        let (limits, mut holds) = (self.api_service.node().limits(), BTreeMap::new());
+        for part in reservation.iter().flat_map(|reservation| &reservation.parts) {
+            let bucket = part.receipt.bucket;
+            let of_window = limits.with_id(bucket.limit).map(|limit| window_key(limit, bucket.key, at_ms));
+            holds.extend(of_window.into_iter().chain([bucket.key]).map(|key| (key.bits(), part.receipt.units)));
+        }
+        holds.into_iter().collect()
     }
 }
 

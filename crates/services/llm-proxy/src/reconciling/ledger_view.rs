@@ -12,6 +12,7 @@ use tollgate_node::{BucketName, FOLDED_LABEL};
 
 use super::ReconcileError;
 use super::bucket_history::BucketHistory;
+use crate::ledger::LOST_SUFFIX;
 
 const MINUTE_MS: i64 = 60_000;
 const DAY_MS: i64 = 86_400_000;
@@ -19,7 +20,7 @@ const DAY_MS: i64 = 86_400_000;
 /// A label of calls that the ledger records, and how to read it from a row.
 type Recorded = (&'static str, SpendDimension, fn(&SpendLabels) -> &str);
 
-/// The model is not among them: a bucket has the name that the client used, and the ledger the provider's.
+/// The model is not among them: a limit also matches the name that the client used, which the ledger lacks.
 const RECORDED: [Recorded; 4] = [
     (TEAM_LABEL, SpendDimension::Team, |labels| &labels.team),
     (TOKEN_LABEL, SpendDimension::Key, |labels| &labels.key),
@@ -39,7 +40,7 @@ pub(super) struct LedgerView<'a> {
     history: BucketHistory,
 }
 
-/// The ledger's spend for a bucket, in the limit's unit.
+/// The ledger's spend for a bucket, in the limit's unit. It omits the calls that a crash has interrupted.
 #[derive(Debug, Eq, PartialEq)]
 pub(super) struct Spend {
     /// That of all calls that the bucket may have counted.
@@ -88,7 +89,7 @@ impl<'a> LedgerView<'a> {
         // Rows whose labels were folded may belong to any bucket.
         let or_folded = |value: &str| vec![value.to_owned(), FOLDED_LABEL.to_owned()];
         let (mut by, mut filters) = (
-            vec![SpendDimension::Day, SpendDimension::Prefix],
+            vec![SpendDimension::Day, SpendDimension::Prefix, SpendDimension::Model],
             vec![(SpendDimension::Prefix, or_folded(&bucket.prefix))],
         );
         let selected = limit.selectors.iter().map(|selector| &selector.label).filter(|label| *label != "endpoint");
@@ -119,12 +120,16 @@ impl<'a> LedgerView<'a> {
     pub(super) fn total(&self, rows: &[SpendRow], used: u64) -> Spend {
         let last_partial_day = self.history.complete_since_ms.map(|since_ms| day_of(since_ms + MINUTE_MS));
         let (mut total, mut certain, mut is_exact) = (SpendAmount::default(), SpendAmount::default(), self.is_exact);
+        let mut lost = SpendAmount::default();
         for SpendRow { day, labels, amount } in rows {
             let may_take = |selector: &Selector| match recorded(&selector.label).map(|(.., read)| read(labels)) {
                 Some(value) => value == FOLDED_LABEL || !value.is_empty() && selector.takes(value),
                 None => true,
             };
-            if self.limit.selectors.iter().all(may_take) {
+            let is_taken = self.limit.selectors.iter().all(may_take);
+            if is_taken && labels.model.ends_with(LOST_SUFFIX) {
+                lost += *amount;
+            } else if is_taken {
                 total += *amount;
                 if last_partial_day.is_none() || *day > last_partial_day {
                     certain += *amount;
@@ -136,7 +141,10 @@ impl<'a> LedgerView<'a> {
 
         // Without its corrections, the bucket holds its own calls. More than the total shows that some were lost.
         let most = self.units(total);
-        let counted = used.checked_add_signed(self.history.freed).filter(|counted| *counted <= most);
+        let counted = used
+            .saturating_sub(self.units(lost))
+            .checked_add_signed(self.history.freed)
+            .filter(|counted| *counted <= most);
         let least = self.units(certain).max(counted.unwrap_or(0));
         Spend { most, least: if is_exact { least } else { 0 }, is_exact: is_exact && least == most }
     }

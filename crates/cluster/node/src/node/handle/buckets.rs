@@ -64,7 +64,8 @@ impl Node {
         join_all(nodes.into_iter().map(invalidate)).await;
     }
 
-    pub(super) fn matched(
+    /// Finds the bucket of `limit` for these labels; `None` when there is no such limit.
+    pub fn matched(
         &self,
         region: Option<&Region>,
         limit: &str,
@@ -126,6 +127,15 @@ impl Buckets<'_> {
         labels: &BTreeMap<String, String>,
     ) -> Result<Option<BucketReading>, AcquireError> {
         let Some(matched) = self.node.matched(region, limit, prefix, labels) else { return Ok(None) };
+        self.read(&matched).await
+    }
+
+    /// Like [`Buckets::read_in`], for a bucket that is already found.
+    ///
+    /// # Errors
+    /// Fails if the shard has no leader.
+    pub async fn read(self, matched: &Matched) -> Result<Option<BucketReading>, AcquireError> {
+        let matched = Matched { cost: 0, ..matched.clone() };
         let Some(status) = self.node.router.peek(matched.clone()).await? else { return Ok(None) };
         let credits = status.limit.saturating_sub(matched.capacity());
         if status.remaining > 0 {

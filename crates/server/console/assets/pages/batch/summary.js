@@ -49,6 +49,7 @@ export function figures(batch, { rate, leftMs }) {
 
 /** @param {any} batch */
 function costHint(batch) {
+  if (Number(batch.estimated_cost_micros)) return `${cost(batch.estimated_cost_micros)} of it is estimated`;
   if (batch.max_cost_micros) return `Maximum ${cost(batch.max_cost_micros)}`;
   if (!batch.cost_micros || !batch.succeeded) return "No priced usage";
   if (isActive(batch)) return `About ${cost(Number(batch.cost_micros) / progressOf(batch))} when finished`;

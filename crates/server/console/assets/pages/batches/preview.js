@@ -158,8 +158,8 @@ function sampleTable({ columns, rows }, lines) {
 
 /** @param {any} estimate */
 function estimateView(estimate) {
-  /** @type {{notes?: string[], skipped?: {line: number, error: string}[]}} */
-  const { notes = [], skipped = [] } = estimate;
+  /** @type {{notes?: string[], warnings?: string[], skipped?: {line: number, error: string}[]}} */
+  const { notes = [], warnings = [], skipped = [] } = estimate;
   const output = estimate.max_output_tokens === null ? "" : `, up to ${fmt.compact(estimate.max_output_tokens)} output`;
   const rounds = estimate.batch_api_rounds ?? 0;
   const direct = costRange(estimate.input_cost_micros, estimate.max_cost_micros);
@@ -178,6 +178,7 @@ function estimateView(estimate) {
         h("div.prose.batches-prompt", { dir: "auto", tabindex: "0" }, estimate.first_prompt),
       ],
     ]),
+    warnings.length > 0 && notice("warn", "Some messages would not run", list(warnings)),
     skipped.length > 0 &&
       notice(
         "warn",

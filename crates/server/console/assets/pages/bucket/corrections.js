@@ -1,6 +1,18 @@
 // The dialogs that change the usage or the credits of a bucket.
 
-import { actionDialog, api, command, facts, h, labelPairs, numberField, option, textField, toast } from "../../kit.js";
+import {
+  actionDialog,
+  api,
+  checkField,
+  command,
+  facts,
+  h,
+  labelPairs,
+  numberField,
+  option,
+  textField,
+  toast,
+} from "../../kit.js";
 import { DEFAULT_PREFIX, amount, keyText } from "../limits/describe.js";
 import { bucketPath } from "./buckets.js";
 
@@ -78,14 +90,23 @@ export function reconcile(bucket, { unit, by = [] }) {
   actionDialog({
     title: `Reconcile ${bucket.name} with the spend report?`,
     text: ["This corrects the usage of ", ownerOf(bucket), " to the recorded spend plus the calls in flight."],
+    fields: [
+      checkField({
+        name: "free_lost",
+        label: "Free the calls that were lost in a crash",
+        hint: "The provider may still bill them.",
+      }),
+    ],
     submit: "Reconcile",
-    command: () => commandOf("reconcile", named),
-    run: () => api.post(bucketPath(named, bucket.name).replace("?", "/reconcile?"), {}),
+    command: ({ free_lost }) => commandOf("reconcile", named, undefined, free_lost ? ["--free-lost"] : undefined),
+    run: ({ free_lost }) =>
+      api.post(bucketPath(named, bucket.name).replace("?", "/reconcile?"), { free_lost: Boolean(free_lost) }),
     result: (found) =>
       facts([
         ["Usage before", amount(found.used, unit)],
         [found.is_exact ? "Spend" : "Spend, at most", amount(found.ledger, unit)],
         ["In flight", amount(found.in_flight, unit)],
+        found.lost > 0 && ["Lost calls, still charged", amount(found.lost, unit)],
         found.charged ? ["Charged", amount(found.charged, unit)] : ["Freed", amount(found.freed, unit)],
       ]),
   });

@@ -91,7 +91,7 @@ export function revokeKey({ name }) {
   const line = command("keys", "revoke", name);
   actionDialog({
     title: `Revoke ${name}`,
-    text: "Applications that use this key stop working immediately. Its recorded spend and its team's budgets remain.",
+    text: "Applications that use this key stop working immediately, and its batches are cancelled. Its recorded spend and its team's budgets remain.",
     submit: "Revoke key",
     danger: true,
     confirm: name,
@@ -100,7 +100,7 @@ export function revokeKey({ name }) {
     after: ({ kept_limits }) =>
       toast(
         kept_limits.length
-          ? `Key revoked. Its limits remain for its batches. To delete them later, run: ${line}`
+          ? `Key revoked. Its limits remain in case a batch runs again. To delete them, run: ${line}`
           : "Key revoked",
       ),
   });

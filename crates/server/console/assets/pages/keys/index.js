@@ -21,7 +21,7 @@ import {
   update,
   userText,
 } from "../../kit.js";
-import { allowance, amount, isBudget, usedShare } from "../spend/amounts.js";
+import { allowance, amount, isBudget, reservedNote, usedShare } from "../spend/amounts.js";
 import { createKey, editKey, revokeKey, rotateKey } from "./dialogs.js";
 /** @import { Column, Page } from "../../kit.js" */
 
@@ -175,6 +175,7 @@ function budgets({ limits }) {
     return h(
       "div",
       meter(usedShare(limit), { label: "Budget used", text, tone: limit.shadow ? "neutral" : undefined }),
+      reservedNote(limit),
       shadowNote(limit),
     );
   });

@@ -109,7 +109,7 @@ function remove(name) {
 export function scale(name, { per_node, total }) {
   actionDialog({
     title: `Scale the workers of ${name}`,
-    text: "Workers start or stop within seconds. A stopping worker finishes its calls first.",
+    text: "Workers start or stop within seconds. A stopping worker finishes its calls first. More workers do not make more calls: the nodes' setting jobs.max_in_flight bounds those.",
     fields: [
       numberField({
         name: "workers",

@@ -1,5 +1,5 @@
 // Formats the amounts and periods of budgets.
-import { fmt } from "../../kit.js";
+import { fmt, h } from "../../kit.js";
 
 export const DAY_MS = 86_400_000;
 export const MONEY = "cost_micros";
@@ -74,3 +74,10 @@ export const measure = (row, unit) =>
  * @param {(row: T) => number | bigint | undefined} value
  */
 export const sum = (rows, value) => rows.reduce((total, row) => total + Number(value(row) ?? 0), 0);
+
+/**
+ * Describes what running calls hold in a budget, if anything.
+ * @param {{reserved?: number | null, unit: string}} budget
+ */
+export const reservedNote = ({ reserved, unit }) =>
+  Number(reserved) > 0 && h("div.sub", `${amount(Number(reserved), unit)} reserved by running calls`);

@@ -1,7 +1,7 @@
 // The table of budgets, with what is left and when it runs out.
 import { badge, can, card, command, fmt, h, link, meter, notice, query, table, userText } from "../../kit.js";
 import { regionText } from "../limits/regions.js";
-import { allowance, amount, usedShare } from "./amounts.js";
+import { allowance, amount, reservedNote, usedShare } from "./amounts.js";
 import { loadBudgets } from "./budgets.js";
 /** @import { Column, Page } from "../../kit.js" */
 /** @import { Budget } from "./budgets.js" */
@@ -16,7 +16,7 @@ const COLUMNS = [
     title: "Left",
     numeric: true,
     value: ({ limit, spent }) => limit - (spent ?? 0),
-    cell: ({ limit, spent, unit }) => (spent === null ? "–" : amount(limit - spent, unit)),
+    cell: ({ limit, spent, unit }) => (spent === null ? "–" : amount(Math.max(0, limit - spent), unit)),
   },
   {
     id: "forecast",
@@ -105,7 +105,8 @@ function amountCell(budget) {
 function usedCell(budget) {
   if (budget.each.length) return h("span.muted", `Separate for each ${budget.each.join(" and ")}`);
   if (budget.spent === null) return h("span.muted", "Open the budget to see its usage");
-  return meter(usedShare(budget), { label: `Used of ${title(budget)}`, text: fmt.percent(usedShare(budget)) });
+  const text = fmt.percent(usedShare(budget));
+  return [meter(usedShare(budget), { label: `Used of ${title(budget)}`, text }), reservedNote(budget)];
 }
 
 /** @param {Budget} budget */

@@ -18,6 +18,7 @@ import { PACE_DAYS, runsOutAt } from "./forecast.js";
  * @property {string | null} per
  * @property {number} limit
  * @property {number | null} spent Null if no single bucket was read.
+ * @property {number} [reserved] What running calls hold beyond `spent`.
  * @property {number} [resetsAt]
  * @property {number} [createdAt] Creation time of its oldest key.
  * @property {number} [runsOutAt]
@@ -96,6 +97,7 @@ const fromKey = (key) =>
     per: limit.per,
     limit: Number(limit.limit),
     spent: limit.spent === null ? null : Number(limit.spent),
+    reserved: Number(limit.reserved),
     resetsAt: Date.parse(limit.resets_at) || undefined,
     partial: Object.keys(limit.only).length > 0,
   }));
@@ -190,7 +192,8 @@ async function addUsage(budgets) {
     if (!bucket) return;
     budget.region = bucket.labels.region;
     budget.limit &&= Number(bucket.limit);
-    budget.spent = Math.max(0, budget.limit - Number(bucket.remaining));
+    budget.reserved = Number(bucket.reserved ?? 0);
+    budget.spent = Number(bucket.used) - budget.reserved;
     if (budget.spent) budget.resetsAt = Date.now() + Number(bucket.reset_after_ms);
   });
 }

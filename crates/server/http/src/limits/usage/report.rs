@@ -75,7 +75,8 @@ impl Report {
         let now = Timestamp::from_millisecond(node.wall_ms()).unwrap_or_default();
         let since = since
             .or_else(|| (period == Some(Period::Hour)).then(|| until.clone().unwrap_or_else(|| "today".to_owned())));
-        let days = days::range(since.as_deref(), until.as_deref(), now, &zone)?;
+        let range = if period == Some(Period::Hour) { days::range } else { days::whole_days };
+        let days = range(since.as_deref(), until.as_deref(), now, &zone)?;
         if period == Some(Period::Hour) && days.start() < days::range(Some(DAYS_OF_HOURS), None, now, &zone)?.start() {
             return Err(FieldError::new("since", "hours are kept for 14 days; report earlier usage by day").into());
         }

@@ -7,9 +7,10 @@ use axum::http::StatusCode;
 use tollgate_api::{DEFAULT_PREFIX, FieldError, KeyChange, KeyRequest, KeyRevocation, KeyRotation, Problem};
 use tollgate_api_service::{ApiService, TOKEN_LABEL};
 use tollgate_auth::{Scope, Token};
-use tollgate_job_service::JobService;
+use tollgate_job_service::{JobRequestError, JobService};
+use tollgate_jobs::Batch;
 use tollgate_limiter::{Limit, LimitName};
-use tollgate_llm::ALLOWED_MODELS_LABEL;
+use tollgate_llm::{ALLOWED_MODELS_LABEL, TEAM_LABEL};
 use tollgate_node::{ChangeError, Definitions};
 
 use super::definition::{Key, MAX_NAME_BYTES, MAX_TEAM_BYTES, models_label, validate_name};
@@ -171,26 +172,31 @@ pub(super) async fn rotate(
     Ok(issued)
 }
 
-/// Revokes a key, and deletes its limits unless batch jobs may need them.
+/// Revokes a key, cancels its batches, and deletes its limits unless batch jobs may need them.
 pub(super) async fn revoke(api_service: &ApiService, jobs: &JobService, name: &str) -> Result<KeyRevocation, Problem> {
     let present = current(api_service)?;
     // The limits can outlast the token, and their names do not depend on the team.
     let key = Key { name, team: "" };
-    let has_jobs = match find(&present, name) {
-        Ok((_, token, _)) => token.scopes.allow(Scope::Jobs),
+    let had_jobs = match find(&present, name) {
+        Ok((_, token, _)) => Some(token.scopes.allow(Scope::Jobs)),
         Err(unknown) if key.own_limits(&present.limits).is_empty() => return Err(unknown),
-        Err(_) => has_running_batch(jobs, name).await?,
+        Err(_) => None,
     };
 
     // A held lock must not keep a leaked secret valid.
     revoke_tokens(api_service, &present, key.name).await?;
+    let cancelled_batches = if had_jobs == Some(false) { Vec::new() } else { cancel_batches(jobs, name).await? };
+    let has_jobs = had_jobs == Some(true) || !cancelled_batches.is_empty();
     let finish = |fence: Fence| async move {
         // A concurrent rotation may have issued another token.
         let present = current(api_service)?;
         revoke_tokens(api_service, &present, key.name).await?;
         let names: Vec<_> = key.own_limits(&present.limits).iter().map(|limit| limit.name.clone()).collect();
         if has_jobs {
-            return Ok(KeyRevocation { kept_limits: names.iter().map(LimitName::to_string).collect() });
+            return Ok(KeyRevocation {
+                cancelled_batches,
+                kept_limits: names.iter().map(LimitName::to_string).collect(),
+            });
         }
         delete_limits(&fence, names).await.map_err(|error| change_problem(&error))?;
         Ok(KeyRevocation::default())
@@ -198,18 +204,22 @@ pub(super) async fn revoke(api_service: &ApiService, jobs: &JobService, name: &s
     locked(api_service, key.name, finish).await
 }
 
-async fn has_running_batch(jobs: &JobService, key: &str) -> Result<bool, Problem> {
-    let mut after = None;
-    loop {
-        let page = jobs.stored_batches(after.as_deref(), usize::MAX, |_| true).await;
-        let page = page.map_err(|error| problem(StatusCode::SERVICE_UNAVAILABLE, error.to_string()))?;
-        let Some((last, _)) = page.last() else { return Ok(false) };
-        let mut running = page.iter().filter(|(_, progress)| tollgate_job_service::outcome(progress).is_none());
-        if running.any(|(batch, _)| batch.submitted.labels.get(TOKEN_LABEL).is_some_and(|name| name == key)) {
-            return Ok(true);
+/// Cancels the batches of a key that have not ended, and returns their IDs.
+pub(crate) async fn cancel_batches(jobs: &JobService, key: &str) -> Result<Vec<String>, Problem> {
+    let failed = |error: JobRequestError| {
+        let detail =
+            format!("the secret is revoked, but its batches may still run; run `tollgate keys revoke {key}`: {error}");
+        problem(StatusCode::SERVICE_UNAVAILABLE, detail)
+    };
+    let has_team = |batch: &Batch| batch.submitted.labels.contains_key(TEAM_LABEL);
+    let mut cancelled = Vec::new();
+    for (batch, progress) in jobs.stored_batches(None, usize::MAX, has_team).await.map_err(failed)? {
+        let is_own = batch.submitted.labels.get(TOKEN_LABEL).is_some_and(|name| name == key);
+        if is_own && tollgate_job_service::outcome(&progress).is_none() {
+            cancelled.push(jobs.cancel(&batch.submitted.id.to_string()).await.map_err(failed)?.id);
         }
-        after = Some(last.submitted.id.to_string());
     }
+    Ok(cancelled)
 }
 
 /// Runs `change` while holding the lock of the key `name`.
