@@ -239,7 +239,9 @@ impl Decider {
         };
         self.update(lane, |lane, now| {
             let call = GrantedCall { kind, is_last: true, started: now.saturating_sub(report.latency) };
-            self.modes.count_call(report, &lane.learn(call, report, now, chance), now);
+            let mut findings = lane.learn(call, report, now, chance);
+            lane.sporadic.observe(&mut findings, report.succeeded > 0, self.modes.tolerated_error_rate());
+            self.modes.count_call(report, &findings, now);
         })
         .await;
         if report.affects_mode() {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tollgate_adaptive::{
     Advice, Breaker, BreakerOptions, BreakerState, CallKind, Concurrency, Controller, EndedCall, FairQueue, Findings,
-    LaneLimits, Outcome, PenaltyRule, Reason, Sizing, Triage,
+    LaneLimits, Outcome, PenaltyRule, Reason, Sizing, SporadicFailures, Triage,
 };
 use tollgate_node::{BreakerRecord, SizeBounds};
 
@@ -179,6 +179,8 @@ pub(crate) struct Lane<W> {
     bounds: SizeBounds,
     concurrency: Concurrency,
     triage: Triage,
+    /// Used only for the calls of the LLM proxy.
+    pub(crate) sporadic: SporadicFailures,
     idle_callers: IdleCallers,
     /// The tile of the last request. Its caller is never advised a smaller size.
     pub(crate) tile: u32,
@@ -221,6 +223,7 @@ impl<W> Lane<W> {
             controller,
             concurrency: Concurrency::new(1, options.target()),
             triage: Triage::new(options.initial_size),
+            sporadic: SporadicFailures::default(),
             idle_callers: IdleCallers::default(),
             tile: 1,
             last_failure_on_node: Duration::ZERO,

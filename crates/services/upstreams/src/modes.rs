@@ -72,6 +72,11 @@ impl Modes {
         self.apply(findings);
     }
 
+    /// Returns the fraction of failed calls below which the mode stays normal.
+    pub(crate) fn tolerated_error_rate(&self) -> f64 {
+        self.rules.reduced.error_rate
+    }
+
     /// Returns when a call that concerns the mode last failed on this node.
     pub(crate) fn last_failure(&self) -> Duration {
         *self.last_failure.lock()
