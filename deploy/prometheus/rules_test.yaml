@@ -130,6 +130,16 @@ tests:
       - {eval_time: 170s, expr: ALERTS, exp_samples: *tripped}
       - {eval_time: 190s, expr: ALERTS, exp_samples: []}
 
+  - name: a circuit is one alert until it closes
+    interval: 5s
+    input_series:
+      - {series: 'up{job="tollgate"}', values: '1x140'}
+      - {series: 'tollgate_breaker_trips_total{job="tollgate",instance="1"}', values: '0x11 1x128'}
+      - {series: 'tollgate_breaker_state{job="tollgate",instance="1"}', values: '0x11 2x60 1x30 0x36'}
+    promql_expr_test:
+      - {eval_time: 500s, expr: count(ALERTS), exp_samples: [{labels: '{}', value: 1}]}
+      - {eval_time: 600s, expr: ALERTS, exp_samples: []}
+
   - name: a Redis that takes more than 100 ms fires after 30 s, one that takes 100 ms does not
     interval: 5s
     input_series:
@@ -485,6 +495,22 @@ tests:
               description: Messages wait for a provider's account, key or configuration.
               action: Read `pause_reason` in `GET /v1/queues/mail`, and fix the cause.
       - {eval_time: 200s, alertname: TollgateQueuePaused, exp_alerts: []}
+
+  - name: a problem of a provider's account fires with its cause
+    interval: 5s
+    input_series:
+      - {series: 'tollgate_llm_account_problem{job="tollgate",instance="1",provider="openai",cause="no_credit"}', values: '1x6 stale'}
+    alert_rule_test:
+      - eval_time: 30s
+        alertname: TollgateProviderAccount
+        exp_alerts:
+          - exp_labels: {job: tollgate, rule: provider_account, severity: error, signal: provider_account, provider: openai, cause: no_credit}
+            exp_annotations:
+              runbook_url: docs/operations/runbook.md#provider_account
+              summary: 'LLM provider openai fails calls: no_credit'
+              description: The provider's key or account does not work. A fallback may be serving the calls.
+              action: Replace the key, add credit or raise the spend limit at the provider.
+      - {eval_time: 120s, alertname: TollgateProviderAccount, exp_alerts: []}
 
   - name: a rejected proxy fires, and a rejected Redis client does not
     interval: 5s

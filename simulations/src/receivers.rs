@@ -117,7 +117,7 @@ impl State {
 impl Answer {
     fn attempt(self) -> Attempt {
         let later = |after, may_have_arrived, reason: &str| {
-            Attempt::Retry(RetryLater { after, may_have_arrived, reason: reason.to_owned() })
+            Attempt::Retry(RetryLater { after, may_have_arrived, reason: reason.to_owned(), recipients: Vec::new() })
         };
         match self {
             Self::Accepted => Attempt::Delivered("ok".to_owned()),

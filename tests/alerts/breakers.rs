@@ -14,7 +14,7 @@ async fn circuit_open_names_the_endpoint_and_circuit_trips_sums_all_endpoints() 
     let alerts = json!({"circuit_trips_threshold": 1, "receivers": {"pagerduty": pagerduty}});
     let node = Home::with_config(&json!({"circuit_breaker": {"threshold": 1}, "alerts": alerts}).to_string()).start();
     for (endpoint, summary) in [
-        ("pay", "[FIRING] circuit_open: 1 circuit breaker trip within a minute (endpoint=pay, prefix=app)"),
+        ("pay", "[FIRING] circuit_open: blocked by an open circuit breaker (endpoint=pay, prefix=app)"),
         ("ship", "[FIRING] circuit_trips: 2 circuit breaker trips within a minute"),
     ] {
         let batch = node.post("/v1/acquire_batch", json!({"endpoint": endpoint, "count": 1})).await.body;

@@ -1,4 +1,4 @@
-//! Tests the alert on the spent share of an LLM budget.
+//! Tests the alerts on LLM budgets.
 
 #![expect(clippy::disallowed_types, reason = "the mock provider listens on a socket")]
 
@@ -7,6 +7,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
+use tollgate_test_support::cluster::places;
 use tollgate_test_support::llm::{ask, set};
 use tollgate_test_support::wait::until;
 
@@ -80,4 +81,28 @@ async fn a_budget_alert_ignores_reservations_survives_a_crash_and_resolves_at_a_
     scene.cluster.put_limit(other, "monthly", budget(20_000)).await;
     let is_resolved = async || scene.told_of("slack", RULE).last().is_some_and(|told| told.status == "resolved");
     until("the raise resolves the other alert", SOON, is_resolved).await;
+}
+
+#[tokio::test]
+async fn a_budget_that_denies_by_the_worst_case_notifies_before_most_of_it_is_spent() {
+    let quick = json!({"rules": {"budget_exhausted": {"keep_firing_for": "0s"}}});
+    let scene = Scene::at(places(3), |_| "127.0.0.1".to_owned(), quick).await;
+    let other = scene.evaluator().await % 3 + 1;
+    let url = scene.cluster.urls().remove(other - 1);
+    let budget = |rate: u64| json!({"unit": "tokens", "by": ["user"], "rate": rate, "per": "30d", "algorithm": "sliding_window"});
+    scene.cluster.put_limit(other, "monthly", budget(10_000)).await;
+    let _release = provider(&url).await;
+
+    call(url.clone(), "ann", 4_000).await;
+    let is_sent = async || {
+        assert_eq!(ask(&url, "p/m", "More", json!({"user": "ann", "max_tokens": 9_000})).await.status, 429);
+        !scene.told_of("slack", "budget_exhausted").is_empty()
+    };
+    until("the cutoff is sent", SOON, is_sent).await;
+    let text = &scene.capture.seen_by("slack")[0].text;
+    assert!(text.contains("denying calls") && text.contains("user=ann"), "{text}");
+
+    scene.cluster.put_limit(other, "monthly", budget(20_000)).await;
+    let is_resolved = async || scene.told_of("slack", "budget_exhausted").iter().any(|told| told.status == "resolved");
+    until("a raise resolves it", SOON, is_resolved).await;
 }

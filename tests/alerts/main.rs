@@ -3,7 +3,11 @@
 
 mod mail;
 mod scene;
+#[expect(dead_code, reason = "the tests of the LLM proxy use the rest")]
+#[path = "../llm/scripted.rs"]
+mod scripted;
 
+mod accounts;
 mod alertmanager;
 mod batches;
 mod breaches;
@@ -13,8 +17,10 @@ mod crashes;
 mod disks;
 mod floods;
 mod hanging;
+mod jobs;
 mod members;
 mod partitions;
+mod recipients;
 mod redis_clients;
 mod reload;
 mod secrets;

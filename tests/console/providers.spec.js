@@ -76,6 +76,15 @@ test("savings show until the cache is cleared", async ({ page, node, provider })
   await node.shell(command);
 });
 
+test("a provider that rejects the key is not shown as healthy", async ({ page, node, provider }) => {
+  await addProvider(node, provider);
+  await chat(node, { content: "Hello\n/status 401" });
+  await page.goto(`${node.url}/console/providers`);
+  await expect(page.getByText("API key rejected")).toBeVisible();
+  await page.goto(`${node.url}/console/`);
+  await expect(page.getByText("A provider fails calls: API key rejected")).toBeVisible();
+});
+
 test("a reader sees the headroom, breakers and missing nodes of the cluster", async ({ page, cluster, provider }) => {
   await addProvider(cluster[0], provider, { limits: { limit: 50, time_window: 86_400 } });
   for (const node of cluster) await expect.poll(() => chat(node)).toBe(200);

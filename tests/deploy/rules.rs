@@ -36,7 +36,7 @@ struct BuiltIn {
 
 fn built_in() -> Vec<BuiltIn> {
     // Metrics have no series per bucket, so only the nodes can evaluate budgets.
-    let rules = Alerts::default().options().rules.into_iter().filter(|rule| rule.name != "budget_used");
+    let rules = Alerts::default().options().rules.into_iter().filter(|rule| !rule.name.starts_with("budget_"));
     rules
         .map(|rule| {
             let signal = rule.signal.name();

@@ -46,6 +46,8 @@ async fn called_provider(node: &Node) -> Provider {
     let question = json!({"model": "m", "messages": [{"role": "user", "content": "Hello"}]});
     let answer = node.post("/openai/v1/chat/completions", question).await;
     assert_eq!(answer.status, 200, "{answer:?}");
+    let rejected = json!({"model": "m", "messages": [{"role": "user", "content": "/status 401"}]});
+    assert_eq!(node.post("/openai/v1/chat/completions", rejected).await.status, 502);
     let queue = node.post("/v1/queues", json!({"name": "mail"})).await;
     assert_eq!(queue.status, 201, "{queue:?}");
     for _ in 0..ATTEMPTS {

@@ -103,7 +103,21 @@ macro_rules! frozen_enum {
 }
 
 /// Implements [`Frozen`] for a struct. The fields in `same` have equal types in both, and those in `frozen` are converted.
+/// With `others by default`, the live type has further fields, which the earlier release does without.
 macro_rules! frozen_struct {
+    ($frozen:ident => $live:ident, same { $($same:ident),+ } others by default) => {
+        impl $crate::frozen::Frozen for $frozen {
+            type Live = $live;
+
+            fn up(self) -> Option<$live> {
+                Some($live { $($same: self.$same,)+ ..$live::default() })
+            }
+
+            fn down(live: $live) -> Option<Self> {
+                Some(Self { $($same: live.$same,)+ })
+            }
+        }
+    };
     ($frozen:ident => $live:ident, same { $($same:ident),* } frozen { $($converted:ident),+ }) => {
         impl $crate::frozen::Frozen for $frozen {
             type Live = $live;

@@ -5,6 +5,7 @@
 //!
 //! No message is stored, so the release after this one replaces the whole module.
 
+mod alerts;
 mod counters;
 mod lanes;
 mod notice;

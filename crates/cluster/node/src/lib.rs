@@ -35,6 +35,7 @@ mod meter;
 mod node;
 mod spend_ledger;
 
+pub use alerts::breakers::PROVIDER_PREFIX;
 pub use alerts::budget_holds::{BudgetHold, BudgetHolds};
 pub use alerts::budget_labels::shown_value;
 pub use alerts::test_messages::AlreadyTested;

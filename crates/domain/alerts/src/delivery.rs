@@ -41,6 +41,8 @@ pub struct RetryLater {
     pub may_have_arrived: bool,
     /// Why the attempt failed.
     pub reason: String,
+    /// If only some of the receiver's recipients lack the message, their addresses. Each gets a copy of its own.
+    pub recipients: Vec<String>,
 }
 
 /// An outcome as stored in the ledger, with the retry schedule or the reason for a permanent failure.

@@ -108,6 +108,14 @@ pub struct Waiting {
     pub due_ms: i64,
 }
 
+impl Waiting {
+    /// Returns the number of attempts that have ended without a delivery.
+    #[must_use]
+    pub fn failed_attempts(&self) -> u32 {
+        self.attempts.saturating_sub(self.is_under_way.into())
+    }
+}
+
 /// A message whose delivery failed permanently.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct Undelivered {
@@ -308,12 +316,27 @@ impl Ledger {
                 }
             }
 
-            let number = self.number();
-            self.outbox.insert(
-                number,
-                Waiting { due_ms: message.at_ms, message, attempts: 0, is_under_way: false, may_have_arrived: false },
-            );
+            self.enqueue(message);
         }
+    }
+
+    fn enqueue(&mut self, message: Message) {
+        let number = self.number();
+        self.outbox.insert(
+            number,
+            Waiting { due_ms: message.at_ms, message, attempts: 0, is_under_way: false, may_have_arrived: false },
+        );
+    }
+
+    /// Drops the earlier updates on a rule that wait for recipients who have now received a later one.
+    fn drop_outdated_copies(&mut self, delivered: &Message, new_copies: &[Message]) {
+        let Content::Alerts(latest) = &delivered.content else { return };
+        self.outbox.retain(|_, Waiting { message, .. }| {
+            let is_copy = matches!(message.destination(), (name, Some(_)) if name == delivered.receiver);
+            let is_outdated =
+                is_copy && matches!(&message.content, Content::Alerts(alerts) if alerts.rule == latest.rule);
+            !is_outdated || new_copies.iter().any(|copy| copy.receiver == message.receiver)
+        });
     }
 
     fn number(&mut self) -> u64 {
@@ -343,7 +366,12 @@ impl Ledger {
         let counts = |waiting: &&mut Waiting| waiting.attempts == attempt || has_arrived && attempt < waiting.attempts;
         let Some(waiting) = self.outbox.get_mut(&message).filter(counts) else { return Applied::Unknown };
         match outcome {
-            RecordedOutcome::Delivered(()) => drop(self.outbox.remove(&message)),
+            RecordedOutcome::Delivered(()) => {
+                if let Some(Waiting { message: delivered, .. }) = self.outbox.remove(&message) {
+                    self.drop_outdated_copies(&delivered, messages);
+                }
+                messages.iter().for_each(|copy| self.enqueue(copy.clone()));
+            }
             RecordedOutcome::Retry(Retry { due_ms, may_have_arrived, paused_until_ms }) => {
                 (waiting.due_ms, waiting.is_under_way) = (*due_ms, false);
                 waiting.may_have_arrived |= *may_have_arrived;

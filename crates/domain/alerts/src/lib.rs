@@ -13,6 +13,8 @@
 
 #![warn(missing_docs)]
 
+mod accounts;
+mod cutoffs;
 mod delivery;
 mod evaluator;
 mod ledger;
@@ -33,6 +35,8 @@ mod vocabulary;
 mod watch;
 mod window;
 
+pub use accounts::Accounts;
+pub use cutoffs::Cutoffs;
 pub use delivery::{Attempt, Delivery, DeliveryOutcome, RecordedOutcome, Retry, RetryLater};
 pub use evaluator::{Evaluator, Subject, Transition};
 pub use ledger::{
@@ -43,7 +47,7 @@ pub use message::{Alerts, Content, Digest, DigestedRule, MOST_NAMED, Message, Na
 pub use options::AlertOptions;
 pub use policy::{Matcher, Policy, Route, Silence};
 pub use quota_warning::{QuotaWarning, WarningId};
-pub use rule::{Rule, Thresholds};
+pub use rule::{CIRCUIT_OPEN, Rule, Thresholds};
 pub use schedule::DigestSchedule;
 pub use severity::Severity;
 pub use signal::{Labels, Readings, Signal, Values};

@@ -11,7 +11,7 @@ pub const MOST_NAMED: usize = 10;
 /// A notification addressed to one receiver.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct Message {
-    /// The receiver's name.
+    /// The receiver's name, or `name:address` in a copy for one recipient.
     pub receiver: String,
     /// Creation time, in Unix milliseconds.
     pub at_ms: i64,
@@ -54,7 +54,7 @@ pub struct Alerts {
     pub episode: u64,
     /// When the first alert fired, in Unix milliseconds.
     pub since_ms: i64,
-    /// The first firing alerts. In a resolution, the alerts of the previous notification.
+    /// Some of the firing alerts, the new ones first. In a resolution, the alerts of the previous notification.
     pub named: Vec<Named>,
     /// Number of alerts not listed in `named`.
     pub more: u64,
@@ -109,6 +109,18 @@ pub struct DigestedRule {
     pub fired: u64,
     /// Number of its alerts that are firing when the digest is created.
     pub firing: u64,
+}
+
+impl Message {
+    /// Returns the receiver's name, and the recipient if the message is a copy for one.
+    #[must_use]
+    pub fn destination(&self) -> (&str, Option<&str>) {
+        self.receiver.split_once(':').map_or((&self.receiver, None), |(name, recipient)| (name, Some(recipient)))
+    }
+
+    pub(crate) fn copy_for(&self, recipient: &str) -> Self {
+        Self { receiver: format!("{}:{recipient}", self.destination().0), ..self.clone() }
+    }
 }
 
 impl Content {

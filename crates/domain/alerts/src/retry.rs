@@ -20,6 +20,8 @@ const GIVEN_UP_AFTER_MS: i64 = 24 * 60 * 60_000;
 pub fn recorded(waiting: &Waiting, attempt: Attempt, now_ms: i64, drawn: u128) -> RecordedOutcome {
     match attempt {
         Attempt::Delivered(_) => RecordedOutcome::Delivered(()),
+        // A retry would reach the other recipients twice. See `Ledger::copies`.
+        Attempt::Retry(RetryLater { recipients, .. }) if !recipients.is_empty() => RecordedOutcome::Delivered(()),
         Attempt::GivenUp(reason) => RecordedOutcome::GivenUp(reason),
         Attempt::Retry(RetryLater { reason, .. })
             if now_ms.saturating_sub(waiting.message.at_ms) >= GIVEN_UP_AFTER_MS =>
@@ -70,7 +72,7 @@ mod tests {
     }
 
     fn later(after: Option<Duration>, may_have_arrived: bool) -> Attempt {
-        Attempt::Retry(RetryLater { after, may_have_arrived, reason: "busy".to_owned() })
+        Attempt::Retry(RetryLater { after, may_have_arrived, reason: "busy".to_owned(), recipients: Vec::new() })
     }
 
     fn retry(due_ms: i64, may_have_arrived: bool, paused_until_ms: Option<i64>) -> RecordedOutcome {

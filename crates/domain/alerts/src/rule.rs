@@ -56,7 +56,7 @@ const LIMITER_FAILING: &str = "limiter_failing";
 pub(crate) const NODE_DOWN: &str = "node_down";
 
 /// The rule that fires for each circuit breaker. Other rules of its signal evaluate the sum of all breakers.
-pub(crate) const CIRCUIT_OPEN: &str = "circuit_open";
+pub const CIRCUIT_OPEN: &str = "circuit_open";
 
 /// Default receivers.
 const SLACK: &[&str] = &["slack"];
@@ -127,6 +127,8 @@ impl Rule {
             // A daily backup may start late, and take a while.
             Self { keep_firing_for_ms: 0, ..rule("backup_age", Signal::BackupAge, 26.0, Error, SLACK) },
             rule("command_rejected", Signal::CommandRejected, 0.0, Error, SLACK),
+            rule("provider_account", Signal::ProviderAccount, 0.0, Error, SLACK),
+            rule("budget_exhausted", Signal::BudgetExhausted, 0.0, Error, SLACK),
         ]
     }
 }

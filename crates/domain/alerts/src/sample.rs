@@ -58,6 +58,10 @@ pub struct Sample {
     pub proxy_rejections: u64,
     /// Rejected commands of authorized Redis clients, by command, reason and client.
     pub rejected_commands: Vec<(Labels, u64)>,
+    /// The providers whose account failed a call, each with the cause, and those that served one, with `None`.
+    pub accounts: BTreeMap<String, Option<String>>,
+    /// The buckets of budgets that denied a call, each with the units that the call needed.
+    pub budget_denials: BTreeMap<Labels, u64>,
 }
 
 impl Sample {

@@ -17,7 +17,7 @@ pub struct Readings {
     pub values: BTreeMap<Signal, Values>,
     /// Signals with incomplete data, whose values are lower bounds.
     pub partial: BTreeSet<Signal>,
-    /// [`Signal::CircuitTrips`] by prefix and endpoint, if known.
+    /// [`Signal::CircuitTrips`] by prefix and endpoint, if known. A breaker that is still open counts as at least 1.
     pub trips: Option<Values>,
 }
 
@@ -96,6 +96,10 @@ pub enum Signal {
     BackupAge,
     /// Rejected commands of authorized Redis clients per minute, per command, reason and client.
     CommandRejected,
+    /// 1 from a call that fails because of a provider's key or account until one succeeds, per provider and cause.
+    ProviderAccount,
+    /// The units that a call needed which a budget has denied, until the bucket admits a call or could, per bucket.
+    BudgetExhausted,
 }
 
 impl Signal {
@@ -103,7 +107,7 @@ impl Signal {
     pub const LABEL: &str = "signal";
 
     /// All signals.
-    pub const ALL: [Self; 26] = [
+    pub const ALL: [Self; 28] = [
         Self::ErrorRate,
         Self::QueueFull,
         Self::CircuitTrips,
@@ -130,6 +134,8 @@ impl Signal {
         Self::ProxyRejected,
         Self::BackupAge,
         Self::CommandRejected,
+        Self::ProviderAccount,
+        Self::BudgetExhausted,
     ];
 
     /// Returns the signal's name in the configuration.
@@ -162,6 +168,8 @@ impl Signal {
             Self::ProxyRejected => "proxy_rejected",
             Self::BackupAge => "backup_age",
             Self::CommandRejected => "command_rejected",
+            Self::ProviderAccount => "provider_account",
+            Self::BudgetExhausted => "budget_exhausted",
         }
     }
 
@@ -185,7 +193,8 @@ impl Signal {
             | Self::ProviderSlow
             | Self::WorkersAway
             | Self::NoRoom
-            | Self::QueuePaused => Some(1.0),
+            | Self::QueuePaused
+            | Self::ProviderAccount => Some(1.0),
             Self::Mode => Some(2.0),
             Self::CircuitTrips
             | Self::RedisLatency
@@ -197,7 +206,8 @@ impl Signal {
             | Self::DeadLetters
             | Self::ProxyRejected
             | Self::BackupAge
-            | Self::CommandRejected => None,
+            | Self::CommandRejected
+            | Self::BudgetExhausted => None,
         }
     }
 
@@ -223,7 +233,9 @@ impl Signal {
             | Self::ProviderSlow
             | Self::WorkersAway
             | Self::NoRoom
-            | Self::QueuePaused => "",
+            | Self::QueuePaused
+            | Self::ProviderAccount
+            | Self::BudgetExhausted => "",
         }
     }
 }

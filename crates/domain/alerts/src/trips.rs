@@ -1,4 +1,4 @@
-//! Attributes circuit breaker trips to endpoints. Samples only count trips, but the replicated history names them.
+//! Attributes circuit breaker trips to endpoints. Samples only count trips, but the replicated state names them.
 
 use std::collections::BTreeMap;
 
@@ -9,6 +9,9 @@ const MINUTE_MS: i64 = 60_000;
 
 /// How long samples and history may disagree, because they reach the evaluator at different times.
 const LAG_MS: i64 = 10_000;
+
+/// A breaker closes only after a probe. If no call comes for this long, its endpoint is no longer in use.
+const ABANDONED_AFTER_MS: i64 = 24 * 60 * MINUTE_MS;
 
 /// The opening of a circuit breaker.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -30,8 +33,9 @@ pub struct RecentTrips {
 }
 
 impl RecentTrips {
-    /// Sets [`Readings::trips`] from the trips in the cluster's `history`.
-    pub fn attribute(&mut self, history: &[Trip], readings: &mut Readings, now_ms: i64) {
+    /// Sets [`Readings::trips`] from the trips in the cluster's `history`, and from the lanes whose breaker is `open` or
+    /// half-open, each with the end of that state.
+    pub fn attribute(&mut self, history: &[Trip], open: &[(String, i64)], readings: &mut Readings, now_ms: i64) {
         let is_recent = |seen_ms: i64| now_ms.saturating_sub(seen_ms) < MINUTE_MS;
         self.seen_ms.retain(|trip, seen_ms| is_recent(*seen_ms) || history.contains(trip));
         for trip in history {
@@ -42,9 +46,7 @@ impl RecentTrips {
 
         let mut values = Values::new();
         for (trip, _) in self.seen_ms.iter().filter(|(_, seen_ms)| is_recent(**seen_ms)) {
-            let (prefix, endpoint) = trip.lane.rsplit_once(':').unwrap_or(("", &trip.lane));
-            let labels = [("prefix".to_owned(), prefix.to_owned()), ("endpoint".to_owned(), endpoint.to_owned())];
-            *values.entry(labels.into()).or_default().get_or_insert(0.0) += 1.0;
+            *values.entry(labels_of(&trip.lane)).or_default().get_or_insert(0.0) += 1.0;
         }
 
         // A breaker that could not be replicated must still raise an alert.
@@ -54,8 +56,17 @@ impl RecentTrips {
         if self.unnamed_since_ms.is_some_and(|since_ms| now_ms - since_ms >= LAG_MS) {
             values.insert(Labels::new(), total);
         }
+
+        for (lane, _) in open.iter().filter(|(_, until_ms)| now_ms.saturating_sub(*until_ms) < ABANDONED_AFTER_MS) {
+            values.entry(labels_of(lane)).or_insert(Some(1.0));
+        }
         readings.trips = Some(values);
     }
+}
+
+fn labels_of(lane: &str) -> Labels {
+    let (prefix, endpoint) = lane.rsplit_once(':').unwrap_or(("", lane));
+    [("prefix".to_owned(), prefix.to_owned()), ("endpoint".to_owned(), endpoint.to_owned())].into()
 }
 
 #[cfg(test)]
@@ -79,7 +90,7 @@ mod tests {
         ] {
             let mut readings = Readings::default();
             readings.values.insert(Signal::CircuitTrips, [(Labels::new(), Some(total))].into());
-            trips.attribute(&history[..known], &mut readings, now_ms);
+            trips.attribute(&history[..known], &[], &mut readings, now_ms);
             assert_eq!(format!("{:?}", readings.trips.expect("they are set")), expected, "at {now_ms}");
         }
     }

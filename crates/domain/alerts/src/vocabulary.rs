@@ -23,8 +23,8 @@ const LABELS: [&str; 12] = [
     "shard",
 ];
 
-/// The labels of `command_rejected`. A similar label is no evident typo, because a budget may have it.
-const COMMAND_LABELS: [&str; 6] = ["client", "client_name", "command", "library", "reason", "token"];
+/// The labels of `command_rejected` and `provider_account`. A similar label is no evident typo, because a budget may have it.
+const OTHER_LABELS: [&str; 7] = ["cause", "client", "client_name", "command", "library", "reason", "token"];
 
 /// Plausible labels of a budget that are one edit away from one of [`LABELS`].
 const NOT_TYPOS: [&str; 2] = ["mode", "role"];
@@ -75,7 +75,7 @@ impl Vocabulary {
     fn label_problem(&self, label: &str) -> Option<String> {
         let of_budgets = self.budget_labels.iter().flatten().map(String::as_str);
         let known: BTreeSet<&str> =
-            of_budgets.chain(LABELS).chain(COMMAND_LABELS).chain([QuotaWarning::PERCENT_LABEL]).collect();
+            of_budgets.chain(LABELS).chain(OTHER_LABELS).chain([QuotaWarning::PERCENT_LABEL]).collect();
         if label == "alertname" {
             return Some(format!("unknown alert label: did you mean `{RULE_LABEL}`?"));
         }

@@ -1,6 +1,6 @@
 //! Tests when each built-in rule fires and resolves on recorded series.
 
-use tollgate_alerts::{Change, Evaluator, Labels, Readings, Rule, Signal, Thresholds};
+use tollgate_alerts::{Change, Evaluator, Labels, Readings, RecentTrips, Rule, Signal, Thresholds, Trip};
 
 /// The thresholds of a configuration that says nothing.
 const THRESHOLDS: Thresholds = Thresholds {
@@ -155,4 +155,26 @@ fn what_comes_back_within_a_minute_was_not_over_and_what_comes_and_goes_flaps_on
              244 mode_change fired, 365 mode_change resolved, 366 mode_change flaps, 1632 mode_change fired",
         ),
     ]);
+}
+
+/// The changes of `circuit_open` for a breaker that opens at these seconds, and is not closed before `closed_s`.
+fn incident(trips_s: &[i64], closed_s: i64) -> String {
+    let (mut evaluator, _) = Evaluator::new(Rule::built_in(&THRESHOLDS), [], 0);
+    let (mut trips, mut changes) = (RecentTrips::default(), Vec::new());
+    for now_s in (0..100_000).step_by(10) {
+        let past = trips_s.iter().filter(|at_s| **at_s <= now_s);
+        let history: Vec<_> = past.map(|at_s| Trip { lane: "llm:p/m".to_owned(), at_ms: at_s * 1_000 }).collect();
+        let open = history.last().filter(|_| now_s < closed_s).map(|trip| (trip.lane.clone(), trip.at_ms + 60_000));
+        let mut readings = Readings::default();
+        trips.attribute(&history, open.as_slice(), &mut readings, now_s * 1_000);
+        let transitions = evaluator.evaluate(now_s * 1_000, &readings);
+        changes.extend(transitions.iter().map(|transition| format!("{now_s} {:?}", transition.change)));
+    }
+    changes.join(", ")
+}
+
+#[test]
+fn an_open_breaker_is_one_incident_until_it_closes_or_has_no_call_for_a_day() {
+    assert_eq!(incident(&[0, 60, 190, 450], 950), "0 Fired, 1010 Resolved");
+    assert_eq!(incident(&[0], i64::MAX), "0 Fired, 86520 Resolved");
 }

@@ -24,6 +24,8 @@ pub struct Facts {
     pub clocks: Clocks,
     /// The reason for the last recently undelivered notification of each receiver.
     pub undelivered: BTreeMap<String, String>,
+    /// The most failed attempts among the notifications that wait for each receiver, or for one recipient of it.
+    pub failed_attempts: BTreeMap<(String, Option<String>), u32>,
     /// The reverse proxies that recently called each node.
     pub proxies: Vec<(u64, Vec<ProxyFacts>)>,
     /// The Redis commands that each node recently rejected.

@@ -1,4 +1,4 @@
-//! Checks that every node could deliver alerts.
+//! Checks that every node could deliver alerts, and that no delivery is failing.
 
 use std::collections::BTreeSet;
 
@@ -30,6 +30,13 @@ pub(crate) fn check(facts: &Facts) -> DoctorCheck {
                     findings.add(Warning, Some(*id), &format!("`{name}` is configured only on other nodes"), advice);
                 }
             }
+        }
+        for ((_, recipient), attempts) in facts.failed_attempts.iter().filter(|((receiver, _), _)| receiver == name) {
+            let recipient = recipient.as_ref().map_or_else(String::new, |recipient| format!(" ({recipient})"));
+            let times = if *attempts == 1 { "once".to_owned() } else { format!("{attempts} times") };
+            let problem = format!("a notification to `{name}`{recipient} has failed {times}, and is being retried");
+            let advice = format!("`tollgate alerts test --receiver {name}` shows the cause, as does the leader's log.");
+            findings.add(Warning, None, &problem, &advice);
         }
         if let Some(reason) = facts.undelivered.get(*name) {
             findings.add(

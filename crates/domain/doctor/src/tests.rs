@@ -40,6 +40,7 @@ fn healthy() -> Facts {
         missing: Vec::new(),
         clocks: Clocks { readings_ms: vec![(1, 0), (2, 300), (3, 0)], uncertainty: 50 * MS },
         undelivered: BTreeMap::new(),
+        failed_attempts: BTreeMap::new(),
         proxies: vec![(1, proxy(9, 189, 200))],
         rejections: Vec::new(),
         limits: LimitFacts { checked: 1, traffic: "9 requests".to_owned(), ..LimitFacts::default() },
@@ -236,6 +237,9 @@ fn every_node_must_reach_every_receiver() {
     });
     finds("receivers Warning [] no receiver", |facts| {
         facts.nodes.iter_mut().for_each(|(_, node)| node.receivers.clear())
+    });
+    finds("receivers Warning [] a notification to `slack` has failed 7 times", |facts| {
+        facts.failed_attempts = [(("slack".into(), None), 7)].into()
     });
     finds("receivers Warning [] a recent", |facts| facts.undelivered = [("slack".into(), "403".into())].into());
 }

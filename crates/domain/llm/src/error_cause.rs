@@ -5,8 +5,12 @@
 pub(crate) enum Cause {
     /// The API key is invalid, expired or blocked.
     Key,
-    /// The account has no credit or quota left, or is disabled.
-    Billing,
+    /// The account has no credit left.
+    NoCredit,
+    /// The account, project or key has reached a spend limit or a daily quota.
+    SpendLimit,
+    /// The account is disabled, or may not use the API.
+    Disabled,
     /// The request exceeds the model's context window.
     Context,
     /// The request alone exceeds a rate limit, so waiting does not help.
@@ -27,29 +31,29 @@ const PHRASES: &[(&str, Cause)] = &[
     ("image_url is only supported by certain models", Cause::Unsupported),
     ("incorrect api key provided", Cause::Key),
     // Anthropic.
-    ("credit balance is too low", Cause::Billing),
-    ("reached your specified api usage limits", Cause::Billing),
-    ("reached your specified workspace api usage limits", Cause::Billing),
-    ("reached your api usage limits", Cause::Billing),
-    ("exceed your account's monthly spend limit", Cause::Billing),
-    ("organization has been disabled", Cause::Billing),
+    ("credit balance is too low", Cause::NoCredit),
+    ("reached your specified api usage limits", Cause::SpendLimit),
+    ("reached your specified workspace api usage limits", Cause::SpendLimit),
+    ("reached your api usage limits", Cause::SpendLimit),
+    ("exceed your account's monthly spend limit", Cause::SpendLimit),
+    ("organization has been disabled", Cause::Disabled),
     ("prompt is too long", Cause::Context),
     ("input length and `max_tokens` exceed context limit", Cause::Context),
     // Gemini.
     ("api key not valid", Cause::Key),
     ("please pass a valid api key", Cause::Key),
     ("api key was reported as leaked", Cause::Key),
-    ("prepayment credits are depleted", Cause::Billing),
+    ("prepayment credits are depleted", Cause::NoCredit),
     ("exceeds the maximum number of tokens", Cause::Context),
     // DeepSeek and OpenRouter.
     ("model not exist", Cause::Unsupported),
     ("is not a valid model id", Cause::Unsupported),
-    ("key limit exceeded", Cause::Billing),
-    ("insufficient balance", Cause::Billing),
+    ("key limit exceeded", Cause::SpendLimit),
+    ("insufficient balance", Cause::NoCredit),
     // Amazon Bedrock and xAI, also behind OpenRouter.
     ("input is too long for requested model", Cause::Context),
     ("maximum prompt length", Cause::Context),
-    ("used all available credits", Cause::Billing),
+    ("used all available credits", Cause::NoCredit),
     // vLLM.
     ("longer than the maximum model length", Cause::Context),
     ("context length is only", Cause::Context),
@@ -81,13 +85,17 @@ impl Cause {
     pub(crate) fn of_code(code: &str) -> Option<Self> {
         Some(match code {
             "invalid_api_key" | "expired_api_key" => Self::Key,
-            _ if code.starts_with("api_key_") => Self::Key,
-            "insufficient_quota" | "account_deactivated" | "access_terminated" | "organization_restricted" => {
-                Self::Billing
+            "blocked_api_access" | "organization_usage_limit_exceeded" | "billing_hard_limit_reached" => {
+                Self::SpendLimit
             }
-            "blocked_api_access" | "failed_precondition" | "service_disabled" | "consumer_suspended" => Self::Billing,
-            "credit_balance_exhausted" | "organization_usage_limit_exceeded" | "organization_on_hold" => Self::Billing,
-            _ if code.starts_with("billing_") || code.contains("_spend_limit_") => Self::Billing,
+            _ if code.contains("_spend_limit_") => Self::SpendLimit,
+            _ if code.starts_with("api_key_") => Self::Key,
+            "insufficient_quota" | "credit_balance_exhausted" => Self::NoCredit,
+            _ if code.starts_with("billing_") => Self::NoCredit,
+            "account_deactivated" | "access_terminated" | "organization_restricted" => Self::Disabled,
+            "failed_precondition" | "service_disabled" | "consumer_suspended" | "organization_on_hold" => {
+                Self::Disabled
+            }
             "context_length_exceeded" | "exceed_context_size_error" => Self::Context,
             "model_not_found" | "model_decommissioned" | "model_terms_required" | "unknown_model" => Self::Unsupported,
             "deploymentnotfound" | "operationnotsupported" | "not_supported_error" => Self::Unsupported,
@@ -122,7 +130,7 @@ impl Cause {
     pub(crate) fn status(self) -> u16 {
         match self {
             Self::Key => 401,
-            Self::Billing => 402,
+            Self::NoCredit | Self::SpendLimit | Self::Disabled => 402,
             Self::Size => 429,
             Self::Context | Self::Unsupported | Self::Invalid => 400,
         }

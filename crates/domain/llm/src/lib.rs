@@ -6,6 +6,7 @@
 
 #![warn(missing_docs)]
 
+mod account_problem;
 mod allowance;
 mod allowed_models;
 mod audio;
@@ -54,6 +55,7 @@ mod translate;
 mod unreported;
 mod usage;
 
+pub use account_problem::AccountProblem;
 pub use allowance::{Allowance, allowances};
 pub use allowed_models::{ALLOWED_MODELS_LABEL, allows_model, other_models};
 pub use backoff::{Backoff, Jitter, RetryRules};

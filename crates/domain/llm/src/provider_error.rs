@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
+use crate::account_problem::AccountProblem;
 use crate::error_cause::{Cause, status_of_code};
 use crate::failure::{Failure, span};
 
@@ -59,7 +60,9 @@ impl ProviderError {
     /// Classifies the error.
     pub fn failure(&self) -> Failure {
         match (self.cause, self.status) {
-            (Some(Cause::Key | Cause::Billing), _) | (None, 401 | 402) => Failure::Account,
+            (Some(Cause::Key | Cause::NoCredit | Cause::SpendLimit | Cause::Disabled), _) | (None, 401 | 402) => {
+                Failure::Account
+            }
             (Some(Cause::Context | Cause::Size | Cause::Unsupported), _) | (None, 403 | 501) => Failure::Unfit,
             // The model or the endpoint is missing, unless the error names another field.
             (None, 404) if self.param.as_deref().is_none_or(|param| param == "model") => Failure::Unfit,
@@ -70,9 +73,20 @@ impl ProviderError {
         }
     }
 
+    /// Returns the cause of a [`Failure::Account`].
+    pub fn account_problem(&self) -> Option<AccountProblem> {
+        match (self.cause, self.status) {
+            (Some(Cause::Key), _) | (None, 401) => Some(AccountProblem::KeyRejected),
+            (Some(Cause::NoCredit), _) | (None, 402) => Some(AccountProblem::NoCredit),
+            (Some(Cause::SpendLimit), _) => Some(AccountProblem::SpendLimit),
+            (Some(Cause::Disabled), _) => Some(AccountProblem::Disabled),
+            _ => None,
+        }
+    }
+
     /// Returns whether the provider rejected the API key itself, rather than its use for this request.
     pub fn is_bad_key(&self) -> bool {
-        self.cause.map_or(self.status == 401, |cause| cause == Cause::Key)
+        self.account_problem() == Some(AccountProblem::KeyRejected)
     }
 
     /// Returns whether the request exceeds the model's context window.
@@ -185,7 +199,7 @@ fn cause_of(error: &Value, codes: &[String], message: &str) -> Option<Cause> {
     // Gemini suggests a delay of seconds even when a daily quota is exhausted.
     let mut violations = entries(&error["details"]).flat_map(|detail| entries(&detail["violations"]));
     if violations.any(|violation| violation["quotaId"].as_str().is_some_and(|quota| quota.contains("PerDay"))) {
-        return Some(Cause::Billing);
+        return Some(Cause::SpendLimit);
     }
     codes.iter().find_map(|code| Cause::of_code(code)).or_else(|| Cause::of_message(message))
 }

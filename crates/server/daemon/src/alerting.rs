@@ -110,7 +110,7 @@ impl Notifier for CountingNotifier {
             digest.traffic = self.0.telemetry.digest_traffic(&digest.day).map(Box::new);
         }
 
-        let kind = ReceiverKind::named(&delivery.message.receiver);
+        let kind = ReceiverKind::named(delivery.message.destination().0);
         let (delivering, telemetry) =
             (self.0.receivers.deliver(delivery, self.0.clock.wall_ms()), Arc::clone(&self.0.telemetry));
 

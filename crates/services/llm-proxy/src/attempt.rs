@@ -170,6 +170,7 @@ impl Caller {
                 plan.trace.provider_failed(id, candidate.model_for(plan.model), failed.class());
             }
         }
+        self.observe_account(id, plan.call.operation, answered.as_ref().err());
         self.observe(plan, (permit, account), started.elapsed(), answered.as_ref().err());
         answered
     }

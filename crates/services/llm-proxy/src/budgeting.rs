@@ -258,10 +258,17 @@ impl Caller {
                 advice += "; provider batches hold part of the budget, and refund what they do not use within a day";
                 longest_wait_ns = BATCH_RETRY_NS;
             }
+            for Shortage { budget, .. } in shortages.iter().filter(|_| longest_wait_ns == i64::MAX) {
+                let needed = requested.of(budget.limit.unit.as_str());
+                self.api_service.node().budget_holds().report_denial(&request, budget, needed);
+            }
             for LimitVerdict { status, .. } in &mut verdict.limits {
                 status.retry_after_ns = status.retry_after_ns.min(longest_wait_ns);
             }
-            telemetry.decided(&verdict, &Request { costs: Costs::new(Some(calls), &costs), ..request }, took);
+            // A batch message waits and tries again.
+            if !plan.call.is_single() {
+                telemetry.decided(&verdict, &Request { costs: Costs::new(Some(calls), &costs), ..request }, took);
+            }
             let count = if longest_wait_ns == i64::MAX { Meter::count } else { Meter::count_beside_holds };
             verdict.view(|verdict| count(meter, &request, verdict));
             return Err(Failed::new(Failure::Limited, CallError::OverBudget(Box::new(verdict), advice)));

@@ -169,7 +169,7 @@ impl Caller {
         let request = AcquireRequest { wait_ms, ..plan.request(candidate) };
         let verdict = self
             .api_service
-            .acquire_for(plan.call.tenant_id(), &request, plan.alias(candidate), None, |_| false)
+            .acquire_for(plan.call.tenant_id(), &request, plan.alias(candidate), None, |_| plan.call.is_single())
             .await?;
         if !verdict.allowed {
             return Err(CallError::Denied(Box::new(verdict)));

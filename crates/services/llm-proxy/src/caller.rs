@@ -6,7 +6,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 use tollgate_api_service::ApiService;
-use tollgate_llm::{Estimator, Provider};
+use tollgate_llm::{AccountProblem, Estimator, Provider};
 use tollgate_node::{Clock, Entropy};
 
 use crate::call_error::CallError;
@@ -108,6 +108,7 @@ impl Caller {
         let open = |sealed| {
             self.api_service.secrets().open(sealed).map_err(|error| {
                 tracing::error!(provider = %id, %error, "failed to decrypt provider API key or header");
+                self.api_service.telemetry().llm_account(id, Some(AccountProblem::KeyUnreadable.name()));
                 CallError::NeedsReconfiguration(id.to_owned())
             })
         };

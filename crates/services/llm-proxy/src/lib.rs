@@ -5,6 +5,7 @@
 
 #![warn(missing_docs)]
 
+mod account_health;
 mod added_cap;
 mod attempt;
 mod attempts;

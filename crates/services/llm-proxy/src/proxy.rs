@@ -144,6 +144,10 @@ impl LlmProxy {
             _ = stopping.wait_for(|stopping| *stopping) => Err(CallError::Stopping),
         };
         match &answered {
+            // A batch message that waits for a limit or a provider has made no call.
+            Err(error) if call.is_single() && trace.sent().is_none() && matches!(error.status(), 429 | 503) => {
+                trace.discard()
+            }
             Err(error) => trace.end(Some(error.class())),
             Ok(ClientResponse { error: Some(error), .. }) => trace.end(Some(class_of(error.status))),
             Ok(response) if response.status >= 400 => trace.end(Some(class_of(response.status))),

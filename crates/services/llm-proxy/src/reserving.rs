@@ -151,7 +151,8 @@ impl Caller {
                         may_queue(&denied.limit, Duration::from_nanos(denied.status.retry_after_ns.unsigned_abs()))
                     })
             };
-            match self.api_service.acquire_for(plan.call.tenant_id(), &request, alias, Some(options), will_queue).await
+            let will_retry = |verdict: &Verdict| plan.call.is_single() || will_queue(verdict);
+            match self.api_service.acquire_for(plan.call.tenant_id(), &request, alias, Some(options), will_retry).await
             {
                 Ok(verdict) if verdict.allowed => {
                     return Ok(self.counted(

@@ -1,6 +1,7 @@
 //! Builds the record of a call while it runs.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -19,6 +20,7 @@ pub(crate) struct Trace(Arc<Inner>);
 struct Inner {
     /// `None` if the record is not stored.
     tracker: Option<Arc<Tracker>>,
+    is_discarded: AtomicBool,
     started: Instant,
     /// When the latest attempt was sent.
     sent: Mutex<Option<Instant>>,
@@ -53,6 +55,7 @@ impl Trace {
         Self(Arc::new(Inner {
             tracker,
             in_flight,
+            is_discarded: AtomicBool::new(false),
             chosen_models: Mutex::default(),
             failed_fallback: Mutex::default(),
             provider_failures: Mutex::default(),
@@ -182,6 +185,11 @@ impl Trace {
         self.0.record.lock().error = error;
     }
 
+    /// Leaves the call out of the records, the statistics and the spans.
+    pub(crate) fn discard(&self) {
+        self.0.is_discarded.store(true, Ordering::Relaxed);
+    }
+
     /// Returns the token usage so far.
     pub(crate) fn usage(&self) -> Usage {
         let record = self.0.record.lock();
@@ -198,6 +206,9 @@ fn total(amounts: &[SpendAmount]) -> CallCost {
 
 impl Drop for Inner {
     fn drop(&mut self) {
+        if *self.is_discarded.get_mut() {
+            return;
+        }
         let mut record = std::mem::take(&mut *self.record.lock());
         record.latency_ms = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
         if let Some(span) = self.span.get_mut().take() {

@@ -110,7 +110,12 @@ impl Alertmanager {
         match answer.attempt() {
             Attempt::Delivered(_) => {}
             Attempt::Retry(RetryLater { after, reason, .. }) => {
-                return Err(Attempt::Retry(RetryLater { after, may_have_arrived: false, reason }));
+                return Err(Attempt::Retry(RetryLater {
+                    after,
+                    may_have_arrived: false,
+                    reason,
+                    recipients: Vec::new(),
+                }));
             }
 
             // A proxy may allow only POST. The listed alerts can still be sent.
@@ -122,6 +127,7 @@ impl Alertmanager {
                 after: None,
                 may_have_arrived: false,
                 reason: format!("invalid alert list: {}", answer.words()),
+                recipients: Vec::new(),
             })
         })
     }
@@ -131,7 +137,7 @@ impl Alertmanager {
 fn nothing_was_told(attempt: Attempt) -> Attempt {
     match attempt {
         Attempt::Retry(RetryLater { after, reason, .. }) => {
-            Attempt::Retry(RetryLater { after, may_have_arrived: false, reason })
+            Attempt::Retry(RetryLater { after, may_have_arrived: false, reason, recipients: Vec::new() })
         }
         other => other,
     }

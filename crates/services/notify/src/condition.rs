@@ -2,7 +2,8 @@
 
 use std::fmt::Display;
 
-use tollgate_alerts::{Alerts, Named, Signal, Status};
+use tollgate_alerts::{Alerts, CIRCUIT_OPEN, Named, Signal, Status};
+use tollgate_llm::AccountProblem;
 
 /// Returns a phrase such as "7 denials per minute", which reads correctly after "was". `value` is the rounded value.
 pub(super) fn condition(alerts: &Alerts, alert: &Named, value: &dyn Display) -> String {
@@ -11,6 +12,7 @@ pub(super) fn condition(alerts: &Alerts, alert: &Named, value: &dyn Display) -> 
     match alert.signal {
         Signal::ErrorRate => format!("{value} % of requests without a decision"),
         Signal::QueueFull => format!("{value} % of a request queue in use"),
+        Signal::CircuitTrips if alerts.rule == CIRCUIT_OPEN => "blocked by an open circuit breaker".to_owned(),
         Signal::CircuitTrips => format!("{value} circuit breaker trip{s} within a minute"),
         Signal::ResponseTime => format!("{value} ms decision latency at p99"),
         Signal::BatchFailures => format!("{value} % of batch items failing"),
@@ -36,6 +38,20 @@ pub(super) fn condition(alerts: &Alerts, alert: &Named, value: &dyn Display) -> 
         Signal::CommandRejected => {
             format!("{value} rejected Redis command{s} per minute, whose sender may be admitting every request")
         }
+        Signal::ProviderAccount => format!("failing calls because {}", account_problem(alert)),
+        Signal::BudgetExhausted => "denying calls that do not fit in the rest of the budget".to_owned(),
+    }
+}
+
+fn account_problem(alert: &Named) -> &'static str {
+    match alert.labels.get("cause").and_then(|cause| AccountProblem::named(cause)) {
+        Some(AccountProblem::KeyRejected) => "the provider rejects the API key",
+        Some(AccountProblem::NoCredit) => "the provider's account has no credit",
+        Some(AccountProblem::SpendLimit) => "a spend limit or quota at the provider is reached",
+        Some(AccountProblem::Disabled) => "the provider's account is disabled",
+        Some(AccountProblem::KeyUnreadable) => "a node cannot decrypt the provider's API key",
+        Some(AccountProblem::Redirected) => "the provider's URL redirects",
+        None => "of the provider's account",
     }
 }
 

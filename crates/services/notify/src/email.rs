@@ -76,9 +76,12 @@ enum Encryption {
 /// An SMTP session that is ready for the message body.
 struct Ready {
     connection: AsyncSmtpConnection,
-    /// The rejected recipients, with the server's reasons.
-    refused: Vec<String>,
+    refused: Refused,
 }
+
+/// The rejected recipients, with the server's responses.
+#[derive(Debug, Default)]
+struct Refused(Vec<(String, Error)>);
 
 /// Why an SMTP session failed before the message was sent.
 #[derive(Debug)]
@@ -86,7 +89,7 @@ enum Failure {
     /// An SMTP or network error.
     Smtp(Error),
     /// The server rejected all recipients.
-    AllRefused(Vec<String>, Error),
+    AllRefused(Refused),
     /// The server lacks STARTTLS, although it is required.
     NotEncrypted,
     /// The `ca_file` does not verify the server.
@@ -117,7 +120,13 @@ impl Email {
             return Attempt::GivenUp("failed to build the email".to_owned());
         };
 
-        let ready = timeout_at(rendered.deadline, self.prepare(&server)).await;
+        let only = rendered.message.destination().1;
+        let to: Vec<_> = self.to.iter().filter(|address| only.is_none_or(|only| address.to_string() == only)).collect();
+        if to.is_empty() {
+            return Attempt::Delivered("the address is no longer a recipient".to_owned());
+        }
+
+        let ready = timeout_at(rendered.deadline, self.prepare(&server, &to)).await;
         let mut ready = match ready.unwrap_or(Err(Failure::Late)) {
             Ok(ready) => ready,
             Err(failure) => return failure.attempt(),
@@ -182,38 +191,32 @@ impl Email {
     }
 
     /// Runs the SMTP session up to and including the `DATA` command.
-    async fn prepare(&self, server: &Server) -> Result<Ready, Failure> {
+    async fn prepare(&self, server: &Server, to: &[&Address]) -> Result<Ready, Failure> {
         let mut connection = self.log_in(server).await?;
         let is_plain = self.to.iter().chain([&self.from]).all(|address| address.to_string().is_ascii());
         let parameters = if is_plain { Vec::new() } else { vec![MailParameter::SmtpUtfEight] };
         connection.command(Mail::new(Some(self.from.clone()), parameters)).await?;
-        let refused = self.name_receivers(&mut connection).await?;
+        let refused = Self::name_recipients(&mut connection, to).await?;
         connection.command(Data).await?;
         Ok(Ready { connection, refused })
     }
 
     /// Sends `RCPT TO` for each recipient and returns the rejected ones. Fails if all are rejected.
-    async fn name_receivers(&self, connection: &mut AsyncSmtpConnection) -> Result<Vec<String>, Failure> {
-        let mut refused = Vec::new();
-        let mut last = None;
-        for address in &self.to {
+    async fn name_recipients(connection: &mut AsyncSmtpConnection, to: &[&Address]) -> Result<Refused, Failure> {
+        let mut refused = Refused::default();
+        for &address in to {
             match connection.command(Rcpt::new(address.clone(), Vec::new())).await {
                 Ok(_) => {}
                 // One rejected recipient must not block delivery to the others.
                 Err(error) if error.status().is_some() => {
                     tracing::warn!(%address, %error, "SMTP server rejected alert recipient");
-                    refused.push(format!("{address} ({error})"));
-                    last = Some(error);
+                    refused.0.push((address.to_string(), error));
                 }
                 Err(error) => return Err(error.into()),
             }
         }
 
-        // If all recipients were rejected, the last response determines whether to retry.
-        match last {
-            Some(error) if refused.len() == self.to.len() => Err(Failure::AllRefused(refused, error)),
-            _ => Ok(refused),
-        }
+        if refused.0.len() == to.len() { Err(Failure::AllRefused(refused)) } else { Ok(refused) }
     }
 
     /// Encodes the notification as an email. Returns `None` if encoding fails.
@@ -277,8 +280,9 @@ impl Failure {
         match self {
             Self::Untrusted(error) => (false, format!("failed to connect: {error}")),
             Self::Smtp(error) => (error.is_permanent() || error.is_client(), format!("failed to send: {error}")),
-            Self::AllRefused(refused, last) => {
-                (last.is_permanent(), format!("the server rejected all recipients: {}", refused.join(", ")))
+            Self::AllRefused(refused) => {
+                let is_permanent = refused.0.iter().all(|(_, error)| error.is_permanent());
+                (is_permanent, format!("the server rejected all recipients: {refused}"))
             }
             Self::NotEncrypted => {
                 (true, "failed to send: the configuration requires STARTTLS, which the server lacks".to_owned())
@@ -295,27 +299,35 @@ impl Failure {
         if is_lasting {
             Attempt::GivenUp(reason)
         } else {
-            Attempt::Retry(RetryLater { after: None, may_have_arrived: false, reason })
+            Attempt::Retry(RetryLater { after: None, may_have_arrived: false, reason, recipients: Vec::new() })
         }
     }
 }
 
 /// Classifies the server's response to the message body.
-fn judge(answer: Result<Result<String, Error>, Elapsed>, refused: &[String]) -> Attempt {
+fn judge(answer: Result<Result<String, Error>, Elapsed>, refused: &Refused) -> Attempt {
     match answer {
-        Ok(Ok(words)) if refused.is_empty() => Attempt::Delivered(words),
-        Ok(Ok(words)) => Attempt::Delivered(format!("{words}; rejected recipients: {}", refused.join(", "))),
+        Ok(Ok(words)) if refused.0.is_empty() => Attempt::Delivered(words),
+        // A permanent rejection gets a copy too. Its one attempt records the failure.
+        Ok(Ok(words)) => Attempt::Retry(RetryLater {
+            after: None,
+            may_have_arrived: false,
+            reason: format!("{words}; rejected recipients: {refused}"),
+            recipients: refused.0.iter().map(|(address, _)| address.clone()).collect(),
+        }),
         Ok(Err(error)) if error.is_permanent() => Attempt::GivenUp(format!("the server rejected the message: {error}")),
         // Once the body is sent, only an explicit rejection proves that it was not delivered.
         Ok(Err(error)) => Attempt::Retry(RetryLater {
             after: None,
             may_have_arrived: !error.is_transient(),
             reason: format!("sent but not confirmed: {error}"),
+            recipients: Vec::new(),
         }),
         Err(_) => Attempt::Retry(RetryLater {
             after: None,
             may_have_arrived: true,
             reason: "sent but not confirmed: the server timed out".to_owned(),
+            recipients: Vec::new(),
         }),
     }
 }
@@ -332,6 +344,13 @@ fn identifier(text: &str) -> String {
 
 fn raw(name: &'static str, text: String) -> HeaderValue {
     HeaderValue::new(HeaderName::new_from_ascii_str(name), text)
+}
+
+impl fmt::Display for Refused {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let each: Vec<_> = self.0.iter().map(|(address, error)| format!("{address} ({error})")).collect();
+        formatter.write_str(&each.join(", "))
+    }
 }
 
 impl fmt::Debug for Server {

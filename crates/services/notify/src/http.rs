@@ -162,6 +162,7 @@ impl Http {
                 after: None,
                 may_have_arrived: true,
                 reason: "timed out waiting for a response".to_owned(),
+                recipients: Vec::new(),
             })),
         }
     }
@@ -209,7 +210,12 @@ impl Answer {
         // After a gateway error, the server behind the gateway may have received the request.
         let of_gateway = matches!(self.status, StatusCode::BAD_GATEWAY | StatusCode::GATEWAY_TIMEOUT);
         let may_have_arrived = of_gateway || (self.status.is_success() && !self.is_whole);
-        Attempt::Retry(RetryLater { after: self.retry_after, may_have_arrived, reason: self.words() })
+        Attempt::Retry(RetryLater {
+            after: self.retry_after,
+            may_have_arrived,
+            reason: self.words(),
+            recipients: Vec::new(),
+        })
     }
 }
 
@@ -224,7 +230,12 @@ fn unanswered(error: reqwest::Error, route: &str) -> Attempt {
     } else {
         (true, "request sent, but no response received")
     };
-    Attempt::Retry(RetryLater { after: None, may_have_arrived, reason: format!("{problem}{route}: {}", cause(error)) })
+    Attempt::Retry(RetryLater {
+        after: None,
+        may_have_arrived,
+        reason: format!("{problem}{route}: {}", cause(error)),
+        recipients: Vec::new(),
+    })
 }
 
 /// Returns the root cause of an error. Outer errors can include the URL, which is a secret.

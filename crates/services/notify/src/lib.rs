@@ -156,7 +156,7 @@ impl Configured {
     }
 
     async fn deliver(&self, delivery: Delivery, now_ms: i64) -> Attempt {
-        let name = delivery.message.receiver.clone();
+        let name = delivery.message.destination().0.to_owned();
         let attempt = match self.receivers.get(name.as_str()) {
             Some(receiver @ Receiver::Alertmanager(_)) => {
                 let parts = self.parts(&delivery, now_ms);
@@ -168,6 +168,7 @@ impl Configured {
                 after: None,
                 may_have_arrived: false,
                 reason: "is not configured on this node".to_owned(),
+                recipients: Vec::new(),
             }),
         };
         self.cleaned(&name, attempt)
@@ -214,9 +215,12 @@ impl Configured {
         let clean = |words: &str| trust::with_advice(self.redactor.clean(words, MOST_WORDS));
         match attempt {
             Attempt::Delivered(receipt) => Attempt::Delivered(clean(&receipt)),
-            Attempt::Retry(RetryLater { after, may_have_arrived, reason }) => {
-                Attempt::Retry(RetryLater { after, may_have_arrived, reason: format!("{name}: {}", clean(&reason)) })
-            }
+            Attempt::Retry(RetryLater { after, may_have_arrived, reason, recipients }) => Attempt::Retry(RetryLater {
+                after,
+                may_have_arrived,
+                reason: format!("{name}: {}", clean(&reason)),
+                recipients,
+            }),
             Attempt::GivenUp(reason) => Attempt::GivenUp(format!("{name}: {}", clean(&reason))),
         }
     }

@@ -98,7 +98,7 @@ fn told(ended: Attempt, receipt: &str) -> Attempt {
     match ended {
         Attempt::Delivered(_) => ended,
         Attempt::Retry(RetryLater { after, reason, .. }) => {
-            Attempt::Retry(RetryLater { after, may_have_arrived: true, reason })
+            Attempt::Retry(RetryLater { after, may_have_arrived: true, reason, recipients: Vec::new() })
         }
         Attempt::GivenUp(reason) => Attempt::Delivered(format!("{receipt}; failed to resolve the incident: {reason}")),
     }

@@ -79,6 +79,7 @@ fn judge(answer: &Answer) -> Attempt {
             after: answer.retry_after,
             may_have_arrived: true,
             reason: format!("{}; expected `ok`, so a proxy may have intercepted the request", answer.words()),
+            recipients: Vec::new(),
         }),
         200 | 403 | 404 | 410 => {
             Attempt::GivenUp(format!("{}; the webhook is invalid, so create a new one in Slack", answer.words()))

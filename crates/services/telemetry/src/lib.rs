@@ -67,7 +67,7 @@ use tokio::time::Instant;
 use tollgate_adaptive::{BreakerState, Mode};
 use tollgate_alerts::sample::{BatchItems, Sample};
 use tollgate_alerts::traffic::{DailyTraffic, TrafficSummary};
-use tollgate_alerts::{DeliveryOutcome, Severity};
+use tollgate_alerts::{Accounts, DeliveryOutcome, Severity};
 use tollgate_limiter::Limits;
 use tollgate_node::{AcquireError, Event, Events, Request, Verdict, VerdictView};
 
@@ -108,6 +108,7 @@ pub struct Telemetry {
     components: Components,
     alerts: AlertMetrics,
     llm: LlmMetrics,
+    accounts: Mutex<Accounts>,
     jobs: JobMetrics,
     protocols: ProtocolMetrics,
     rejected_commands: RejectedCommands,
@@ -183,6 +184,7 @@ impl Telemetry {
             components: Components::new(&registry, legacy_names),
             alerts: AlertMetrics::new(&registry),
             llm: LlmMetrics::default(),
+            accounts: Mutex::default(),
             jobs: JobMetrics::default(),
             protocols: ProtocolMetrics::new(&registry),
             rejected_commands: RejectedCommands::default(),
@@ -400,6 +402,9 @@ impl Telemetry {
         let transient = MetricRegistry::new();
         self.provider_limits.collect(&transient);
         self.rejected_commands.collect(&transient);
+        for (provider, cause) in self.accounts.lock().problems() {
+            transient.gauge_of(&names::LLM_ACCOUNT_PROBLEM, &[("provider", provider), ("cause", cause)]).set(1.0);
+        }
         process::collect(&transient, &mut text);
         text + &transient.render()
     }
@@ -484,6 +489,11 @@ impl Telemetry {
     /// Counts a call to an AI provider.
     pub fn llm_call(&self, call: &LlmCall<'_>) {
         self.llm.count(&self.registry, call);
+    }
+
+    /// Records that a provider's key or account has failed a call for this `cause`, or has served one.
+    pub fn llm_account(&self, provider: &str, cause: Option<&str>) {
+        self.accounts.lock().record(provider, cause);
     }
 
     /// Updates the job queue metrics. `loads` must include every queue whose group this node leads.

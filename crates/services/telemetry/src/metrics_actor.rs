@@ -114,6 +114,8 @@ impl MetricsActor {
         self.telemetry.queue(queue.length, queue.limit);
 
         self.telemetry.mode(node.guards().mode());
+        let catalog = node.catalog();
+        self.telemetry.accounts.lock().retain(|provider| catalog.provider(provider).is_some());
         let mut sample = self.sampler.sample(&self.telemetry, &now);
         sample.key_spikes = Some(self.traffic.tick(&self.telemetry, node, &now.status.nodes, &sample.requests));
         self.telemetry.fallback(node.lacks_any_quorum() || sample.requests.degraded > 0);
@@ -169,6 +171,9 @@ impl Sampler {
             key_spikes: None,
             proxy_rejections: telemetry.protocols.take_proxy_rejections(),
             rejected_commands: telemetry.rejected_commands.take_sample(),
+            accounts: telemetry.accounts.lock().take_sample(),
+            // The node adds them.
+            budget_denials: BTreeMap::new(),
         }
     }
 

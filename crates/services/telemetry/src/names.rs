@@ -189,6 +189,11 @@ pub(crate) const LLM_COST: Metric = metric(
     "tollgate_llm_cost_micros_total",
     "Cost of LLM calls in millionths of a dollar, by provider and model. Covers only models with a known price.",
 );
+pub(crate) const LLM_ACCOUNT_PROBLEM: Metric = metric(
+    "tollgate_llm_account_problem",
+    "1 from a call that fails because of a provider's key or account until a call of this node succeeds, by provider \
+     and cause. Otherwise the series is absent.",
+);
 pub(crate) const LLM_SLOW: Metric = metric(
     "tollgate_llm_slow",
     "1 while an LLM responds much more slowly than usual, otherwise 0, by provider and model.",

@@ -259,6 +259,7 @@ fn record_requests(telemetry: &Telemetry) {
     telemetry.slice_granted(&request, 1, 1);
     telemetry.batch(BatchOutcome::Partial, 1, 0.5);
     telemetry.batch_reported(1, 1, 1);
+    telemetry.llm_account("p", Some("no_credit"));
     telemetry.llm_call(&LlmCall {
         provider: "p",
         model: "m",

@@ -52,7 +52,8 @@ pub use request::{
     ReportError,
 };
 pub use request_guard::{Blocked, RequestGuard};
-pub use tenant::{PROVIDER_PREFIX, Tenant, owner_of};
+pub use tenant::{Tenant, owner_of};
+pub use tollgate_node::PROVIDER_PREFIX;
 
 /// The prefix of a batch ID.
 const ID_PREFIX: &str = "ab_";

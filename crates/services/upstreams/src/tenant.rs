@@ -9,9 +9,6 @@ use tollgate_node::Label;
 
 use crate::request::{BatchRequest, LaneName};
 
-/// The prefix of the LLM proxy's lanes.
-pub const PROVIDER_PREFIX: &str = "llm";
-
 const LABEL: &str = "@tenant";
 
 /// Hexadecimal digits of a tenant's ID.

@@ -96,9 +96,13 @@ groups:
 
       # Circuit breakers and Redis.
 
-      # The first alert fires when any breaker opens, the second at more than three trips per minute.
+      # The first alert fires while any breaker is open, for up to a day after the last trip. The second fires at more
+      # than three trips per minute.
       - alert: TollgateCircuitOpen
-        expr: job:tollgate_breaker_trips:increase1m > 0
+        expr: >-
+          job:tollgate_breaker_trips:increase1m > 0
+          or max by (job) (tollgate_breaker_state) > 0
+          and sum by (job) (increase(tollgate_breaker_trips_total[1d])) > 0
         keep_firing_for: 1m
         labels: {severity: error, rule: circuit_open, signal: circuit_trips}
         annotations:
@@ -327,6 +331,17 @@ groups:
           summary: 'Model {{ $labels.model }} of LLM provider {{ $labels.provider }} is slow'
           description: Calls from {{ $labels.job }} to this model take much longer than usual.
           action: Check `tollgate stats --llm` and the provider's status page. Consider routing to another provider.
+
+      # Unlike the built-in alert, it fires until each node that saw the problem has had a successful call.
+      - alert: TollgateProviderAccount
+        expr: max by (job, provider, cause) (tollgate_llm_account_problem) > 0
+        keep_firing_for: 1m
+        labels: {severity: error, rule: provider_account, signal: provider_account}
+        annotations:
+          runbook_url: docs/operations/runbook.md#provider_account
+          summary: 'LLM provider {{ $labels.provider }} fails calls: {{ $labels.cause }}'
+          description: The provider's key or account does not work. A fallback may be serving the calls.
+          action: Replace the key, add credit or raise the spend limit at the provider.
 
       - alert: TollgateQueueStuck
         expr: max by (job, queue) (tollgate_jobs_stuck_seconds) > 300

@@ -4,11 +4,11 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use tollgate_alerts::sample::Sample;
 use tollgate_limiter::{BucketId, ShardId};
 use tollgate_peers::messaging::wire::{Invalidations, Notice as LiveNotice, PeerPart, QuorumAge, ShardClaim, Status};
 use tollgate_raft::codec::{decode_next, encode};
 
+use super::alerts::Sample;
 use super::lanes;
 use super::shard::PeerBatch;
 use crate::frozen::Frozen;
@@ -51,7 +51,7 @@ pub(super) enum Notice {
 
 frozen_enum! {
     Notice => LiveNotice,
-    same { InvalidateDenial { shard, number, bucket }, DiskStalled, Sample { age_ms, sample } }
+    same { InvalidateDenial { shard, number, bucket }, DiskStalled }
     up {
         Notice::Batch(batch) => LiveNotice::Batch(batch.up()?),
         Notice::Status { status, quorums, invalidations } => {
@@ -66,10 +66,12 @@ frozen_enum! {
             let message = if part == PeerPart::Lanes { lanes::up(&message)?.into() } else { message };
             LiveNotice::Service { part, incarnation, sequence, message }
         }
+        Notice::Sample { age_ms, sample } => LiveNotice::Sample { age_ms, sample: sample.up()? },
         Notice::SampleWithoutRejections | Notice::SampleWithoutCommands => return None,
     }
     down {
         LiveNotice::StampWanted(_) => return None,
+        LiveNotice::Sample { age_ms, sample } => Notice::Sample { age_ms, sample: Frozen::down(sample)? },
         LiveNotice::Batch(batch) => Notice::Batch(Frozen::down(batch)?),
         LiveNotice::Status { status, quorums, invalidations, claims } => {
             Notice::SharedStatus { status, quorums, invalidations, claims }

@@ -22,6 +22,7 @@ use tollgate_peers::remainder::RemainderQuery;
 use tollgate_raft::RaftCall;
 use tollgate_raft::codec::encode;
 
+use super::alerts::{AlertOptions, Attempt};
 use crate::frozen::{self, Frozen};
 use crate::version_20::{Applied, Change, Limit};
 
@@ -95,6 +96,8 @@ impl Request {
                 translations::<Result<Applied, ChangeFailure>>()
             }
             Self::Jobs(..) => translations::<Result<JobResponse, JobFailure>>(),
+            Self::AlertOptions => translations::<Option<AlertOptions>>(),
+            Self::Notify(_) => translations::<Option<Attempt>>(),
             _ => (identity, identity),
         }
     }

@@ -13,24 +13,22 @@
 //! - A paused cluster commits transitions, but plans and sends no notification. What still fires is planned afterwards.
 
 mod deliveries;
+mod surveys;
 mod writes;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use futures::FutureExt;
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
-use tollgate_adaptive::BreakerState;
 use tollgate_alerts::{
-    AlertOptions, Evaluator, InheritedAttempts, Labels, RecentTrips, Refreshes, Signal, Subject, Transition, Trip,
-    Values, Watch, Window,
+    Accounts, AlertOptions, Cutoffs, Evaluator, InheritedAttempts, Labels, RecentTrips, Refreshes, Signal, Subject,
+    Transition, Values, Watch, Window,
 };
-use tollgate_metadata::guard::{GuardChange, GuardSubject};
 use tollgate_metadata::view::View;
 use tollgate_peers::census::Census;
 use tollgate_peers::environment::{Environment, Event};
@@ -41,8 +39,9 @@ use tollgate_raft::{LeaderId, NodeId};
 use tollgate_router::router::Router;
 
 use crate::alerts::attempts::Attempts;
+use crate::alerts::breakers;
 use crate::alerts::budget_holds::BudgetHolds;
-use crate::alerts::budget_survey::{BudgetSurvey, SurveyResult};
+use crate::alerts::budget_survey::SurveyResult;
 use crate::alerts::delivery_attempt::ATTEMPT_ENDED_MS;
 use crate::alerts::ledger::LedgerClock;
 use crate::alerts::relay::RelaySearch;
@@ -118,6 +117,10 @@ struct Evaluation {
     /// The survey of budgets that is running, and the values of the last one until they are evaluated.
     survey: Option<JoinHandle<SurveyResult>>,
     budgets: Option<Values>,
+    exhausted_budgets: Option<Values>,
+    /// The denials of budgets since the last survey began.
+    budget_denials: Cutoffs,
+    accounts: Accounts,
 }
 
 pub(crate) struct AlertActor;
@@ -259,6 +262,13 @@ impl AlertState {
 
         let inherited = before.as_ref().map_or_else(inherit, |before| before.inherited.clone());
 
+        let accounts = before.as_mut().map(|before| std::mem::take(&mut before.accounts)).unwrap_or_else(|| {
+            let mut accounts = Accounts::default();
+            let firing = standing.iter().filter(|(_, signal, _)| *signal == Signal::ProviderAccount);
+            firing.for_each(|(subject, ..)| accounts.resume(&subject.labels));
+            accounts
+        });
+
         let (evaluator, unknown) = Evaluator::new(options.rules.clone(), standing, clock.now_ms());
         Evaluation {
             leadership,
@@ -266,6 +276,12 @@ impl AlertState {
             clock,
             survey: before.as_mut().and_then(|before| before.survey.take()),
             budgets: None,
+            exhausted_budgets: None,
+            budget_denials: before
+                .as_mut()
+                .map(|before| std::mem::take(&mut before.budget_denials))
+                .unwrap_or_default(),
+            accounts,
             trips: before.as_mut().map(|before| std::mem::take(&mut before.trips)).unwrap_or_default(),
             refreshes: Refreshes::default(),
             window: before.map(|before| before.window).unwrap_or_default(),
@@ -296,52 +312,6 @@ impl AlertState {
         }
     }
 
-    /// Collects the last survey of budgets once it has ended, and starts the next one.
-    fn survey_budgets(&mut self) {
-        let is_idle = |evaluation: &&mut Evaluation| evaluation.survey.as_ref().is_none_or(JoinHandle::is_finished);
-        let Some(evaluation) = self.evaluation.as_mut().filter(is_idle) else { return };
-        let last = evaluation.survey.take().and_then(|survey| survey.now_or_never()?.ok());
-        let (values, buckets) = last.map(|SurveyResult { values, next }| (values, next)).unzip();
-        evaluation.budgets = values;
-
-        let AlertArgs { group, router, peers, view, budget_holds, meter, .. } = &self.args;
-        let rules = evaluation.options.rules.iter().filter(|rule| rule.signal == Signal::BudgetUsed);
-        let has_warn_at = || router.limits().iter().any(|(_, limit)| limit.is_budget() && !limit.warn_at.is_empty());
-        let lowest = rules.map(|rule| rule.fire).reduce(f64::min);
-        let Some(threshold) = lowest.or_else(|| has_warn_at().then_some(f64::INFINITY)) else { return };
-        let mut firing = BTreeMap::new();
-        let version = group.state().read(|state| {
-            for (subject, standing) in
-                state.alerts().standing().filter(|(_, standing)| standing.signal == Signal::BudgetUsed)
-            {
-                let mut labels = subject.labels.clone();
-                labels.remove(Signal::LABEL);
-                let highest = firing.entry(labels).or_insert(0.0);
-                *highest = standing.value.max(*highest);
-            }
-            state.limits().version()
-        });
-
-        // Stale limits, as at startup, would resolve the alerts of budgets that they lack.
-        let limits = router.limits();
-        let is_needed = !firing.is_empty() || limits.has_budget();
-        let is_current = buckets.is_some() || limits.version() >= version;
-        if is_needed && is_current {
-            let survey = BudgetSurvey {
-                view: view.load_full(),
-                router: Arc::clone(router),
-                peers: Arc::clone(peers),
-                holds: Arc::clone(budget_holds),
-                meter: Arc::clone(meter),
-                nodes: view.load().nodes.keys().copied().collect(),
-                buckets: buckets.unwrap_or_default(),
-                firing,
-                threshold,
-            };
-            evaluation.survey = Some(tokio::spawn(survey.run()));
-        }
-    }
-
     /// Evaluates all rules, and commits the resulting transitions and notifications.
     fn evaluate(&mut self) {
         let Some(evaluation) = self.evaluation.as_mut().filter(|evaluation| evaluation.writing.is_none()) else {
@@ -363,7 +333,14 @@ impl Evaluation {
         self.window.expect(&nodes, self.clock.mono_ms(Instant::now()));
     }
 
-    fn add_sample(&mut self, QueuedSample { node, sample, at }: QueuedSample) {
+    fn add_sample(&mut self, QueuedSample { node, mut sample, at }: QueuedSample) {
+        for (provider, cause) in std::mem::take(&mut sample.accounts) {
+            self.accounts.record(&provider, cause.as_deref());
+        }
+        for (bucket, needed) in std::mem::take(&mut sample.budget_denials) {
+            self.budget_denials.deny(bucket, needed);
+        }
+
         let now = Instant::now();
         let age_ms = now.saturating_duration_since(at).as_millis().try_into().unwrap_or(i64::MAX);
         self.window.take(node, sample, age_ms, self.clock.mono_ms(now));
@@ -372,8 +349,17 @@ impl Evaluation {
     /// Evaluates the current signals. Returns the number of subjects skipped for lack of capacity.
     fn evaluate_signals(&mut self, AlertArgs { census, samples, group, view, .. }: &AlertArgs) -> u64 {
         let mut readings = self.window.read(self.clock.mono_ms(Instant::now()));
-        let history: Vec<Trip> = group.state().read(|state| state.guard().changes().iter().filter_map(trip).collect());
-        self.trips.attribute(&history, &mut readings, self.clock.now_ms());
+        let (history, open) = group
+            .state()
+            .read(|state| (breakers::trips(state.guard()), breakers::open(state.guard(), state.catalog())));
+        self.trips.attribute(&history, &open, &mut readings, self.clock.now_ms());
+
+        // The previous release cannot read the transitions of these signals.
+        group.state().read(|state| self.accounts.retain(|provider| state.catalog().provider(provider).is_some()));
+        if group.state().read(|state| state.is_finalized()) {
+            readings.values.insert(Signal::ProviderAccount, self.accounts.read());
+            readings.values.extend(self.exhausted_budgets.take().map(|values| (Signal::BudgetExhausted, values)));
+        }
 
         readings.set_flags(Signal::NoRoom, &census.full_nodes());
         readings.mark_missing(Signal::NoRoom, view.load().nodes.keys().copied());
@@ -387,11 +373,6 @@ impl Evaluation {
         self.transitions.extend(self.evaluator.evaluate(self.clock.now_ms(), &readings));
         self.evaluator.overlooked - before
     }
-}
-
-fn trip(change: &GuardChange) -> Option<Trip> {
-    let GuardSubject::Breaker(lane, _, BreakerState::Open) = &change.subject else { return None };
-    Some(Trip { lane: lane.clone(), at_ms: change.at_ms })
 }
 
 fn notice(QueuedSample { sample, at, .. }: QueuedSample) -> Notice {

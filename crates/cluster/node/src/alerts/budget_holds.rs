@@ -21,6 +21,9 @@ const MAX_BUCKETS: usize = 4_096;
 /// An idle bucket stays in this many reports, so that its alert fires even if the evaluator changes meanwhile.
 const IDLE_REPORTS: u32 = 8;
 
+/// Maximum number of denying buckets in one sample. The others are reported after their next denial.
+const MAX_DENIALS: usize = 256;
+
 /// The reservations of provider batches, which the job groups store.
 pub(crate) trait BatchHolds: Send + Sync {
     /// Returns the units that are held in each bucket, or `None` if a job group does not respond.
@@ -35,6 +38,8 @@ pub struct BudgetHolds {
     buckets: Mutex<BTreeMap<Key, Held>>,
     /// Locked after the buckets.
     watches: Mutex<Watches>,
+    /// The buckets that have denied a call since the last sample, each with the units that the call needed.
+    denials: Mutex<BTreeMap<Labels, u64>>,
     /// Set once the node has started.
     pub(crate) provider_batches: OnceLock<Weak<dyn BatchHolds>>,
 }
@@ -83,6 +88,19 @@ impl BudgetHolds {
             (bucket.key, units)
         };
         BudgetHold { units: budgets.iter().map(add).collect(), all: Arc::clone(self) }
+    }
+
+    /// Reports that a budget has denied a call that `needed` this many units, and that no refund would change that.
+    pub fn report_denial(&self, request: &Request<'_>, Matched { bucket, limit, .. }: &Matched, needed: u64) {
+        let labels = labels_of(bucket.limit, limit, &self.region, request.prefix, |name| request.label(name));
+        let mut denials = self.denials.lock();
+        if denials.len() < MAX_DENIALS {
+            denials.insert(labels, needed);
+        }
+    }
+
+    pub(crate) fn take_denials(&self) -> BTreeMap<Labels, u64> {
+        std::mem::take(&mut self.denials.lock())
     }
 
     /// The units that this node's calls hold in a bucket.

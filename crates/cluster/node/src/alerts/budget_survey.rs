@@ -1,4 +1,4 @@
-//! Measures the spent share of budgets for the alert evaluator.
+//! Measures the spent share of budgets for the alert evaluator, and checks whether those that denied calls have recovered.
 //!
 //! A bucket's usage includes open reservations, most of which will be refunded. A survey therefore reads the buckets,
 //! and then subtracts the most that each node's calls have held since the previous survey, and what provider batches hold.
@@ -8,7 +8,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::future::join_all;
-use tollgate_alerts::{Labels, Values};
+use tollgate_alerts::{Cutoffs, Labels, Values};
 use tollgate_limiter::{BucketStatus, Matched};
 use tollgate_metadata::view::View;
 use tollgate_peers::messaging::client::Peers;
@@ -43,6 +43,7 @@ pub(super) struct BudgetSurvey {
     pub(super) firing: BTreeMap<Labels, f64>,
     /// The lowest percentage above which a rule fires.
     pub(super) threshold: f64,
+    pub(super) cutoffs: Cutoffs,
 }
 
 /// The result of a survey.
@@ -52,6 +53,8 @@ pub(super) struct SurveyResult {
     pub(super) values: Values,
     /// The buckets for the next survey: those in use, and those that may be above the threshold.
     pub(super) next: BTreeSet<Labels>,
+    /// The buckets that are still cut off.
+    pub(super) cutoffs: Cutoffs,
 }
 
 struct Reading<'a> {
@@ -63,6 +66,15 @@ struct Reading<'a> {
 impl BudgetSurvey {
     pub(super) async fn run(mut self) -> SurveyResult {
         self.buckets.extend(self.firing.keys().cloned());
+        let spend = self.measure_spend().await;
+
+        let cut_off = self.read_buckets(self.cutoffs.buckets()).await.into_iter();
+        let remaining = cut_off.map(|bucket| (bucket.labels.clone(), bucket.status.map(|it| it.remaining))).collect();
+        self.cutoffs.update(&remaining);
+        SurveyResult { cutoffs: self.cutoffs, ..spend }
+    }
+
+    async fn measure_spend(&self) -> SurveyResult {
         let statuses = self.read_buckets(self.buckets.iter()).await;
         let (held, is_complete) = self.collect_holds().await;
         let percent = |labels: &Labels, status: BucketStatus, in_batches: u64| {

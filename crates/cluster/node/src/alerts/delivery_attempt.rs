@@ -62,10 +62,12 @@ impl DeliveryAttempt {
                 after: None,
                 may_have_arrived: true,
                 reason: format!("no response within {ATTEMPT_TIMEOUT:?}"),
+                recipients: Vec::new(),
             })
         });
 
         let may_be_in_flight = matches!(attempt, Attempt::Retry(RetryLater { may_have_arrived: true, .. }));
+        let mut messages = self.copies(&attempt);
         let outcome = self.recorded(attempt);
         if may_be_in_flight && matches!(outcome, RecordedOutcome::GivenUp(_)) {
             // The message may still be in flight. The episode's next message must not overtake it.
@@ -74,7 +76,7 @@ impl DeliveryAttempt {
 
         events.on(Event::Delivering { message: self.number, outcome: outcome.kind() });
         let at_ms = self.clock.now_ms();
-        let messages = self.notices(&outcome, at_ms);
+        messages.extend(self.notices(&outcome, at_ms));
         let receipt = Entry::Receipt { message: self.number, attempt: self.attempt_number(), at_ms, outcome, messages };
         if self.write(receipt).await == Some(LedgerApplied::Done) {
             events.on(Event::Delivered { message: self.number });
@@ -124,6 +126,14 @@ impl DeliveryAttempt {
             tracing::error!(receiver, reason, "abandoned alert delivery");
         }
         outcome
+    }
+
+    /// Returns the messages for the recipients whom the attempt has missed. The previous release would not enqueue them.
+    fn copies(&self, attempt: &Attempt) -> Vec<Message> {
+        let Attempt::Retry(RetryLater { recipients, .. }) = attempt else { return Vec::new() };
+        self.group.state().read(|state| {
+            if state.is_finalized() { state.alerts().copies(&self.waiting.message, recipients) } else { Vec::new() }
+        })
     }
 
     /// Returns the messages that notify other receivers of an abandoned delivery.

@@ -2,6 +2,7 @@
 
 pub(crate) mod actor;
 pub(crate) mod attempts;
+pub(crate) mod breakers;
 pub(crate) mod budget_holds;
 pub(crate) mod budget_labels;
 mod budget_survey;

@@ -122,7 +122,7 @@ impl Notifier for RelayNotifier {
                 }
             }
             let reason = format!("node {node}, which has the alert receivers, is unavailable");
-            Attempt::Retry(RetryLater { after: None, may_have_arrived, reason })
+            Attempt::Retry(RetryLater { after: None, may_have_arrived, reason, recipients: Vec::new() })
         })
     }
 }

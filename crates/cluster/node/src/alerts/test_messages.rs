@@ -49,7 +49,12 @@ impl ReceiverTests {
             tested.lock().remove(&receiver);
         });
         let stopped = |_| {
-            Attempt::Retry(RetryLater { after: None, may_have_arrived: true, reason: "the node stopped".to_owned() })
+            Attempt::Retry(RetryLater {
+                after: None,
+                may_have_arrived: true,
+                reason: "the node stopped".to_owned(),
+                recipients: Vec::new(),
+            })
         };
         Ok(reported.await.unwrap_or_else(stopped))
     }

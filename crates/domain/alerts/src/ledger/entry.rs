@@ -35,7 +35,7 @@ pub enum Entry {
         at_ms: i64,
         /// The attempt's outcome.
         outcome: RecordedOutcome,
-        /// Notices to other receivers, enqueued if the failure is permanent.
+        /// After a permanent failure, notices to other receivers. After a delivery, copies for the recipients who lack it.
         messages: Vec<Message>,
     },
     /// Creates a silence.

@@ -38,7 +38,10 @@ impl Ledger {
         let visible = groups.iter().filter(|(_, group)| !group.visible.is_empty());
         let news = visible.filter_map(|((rule, receiver), group)| {
             let told = self.told.get(&(rule.clone(), receiver.clone()));
-            self.is_news(group, told, now_ms).then(|| (receiver, group.alerts(rule, told)))
+            let Some(told) = told else { return Some((receiver, group.in_order_of_news(|_| true).alerts(rule, None))) };
+            let is_new = self.is_new_since(told);
+            let is_due = told.needs_update(group, &is_new, now_ms);
+            is_due.then(|| (receiver, group.in_order_of_news(&is_new).alerts(rule, Some(told))))
         });
 
         let message = |(receiver, alerts): (&String, Alerts)| Message {
@@ -107,17 +110,18 @@ impl Ledger {
         })
     }
 
-    /// True if the group needs a notification, given the last one sent.
-    fn is_news(&self, group: &Group<'_>, told: Option<&Told>, now_ms: i64) -> bool {
-        let Some(told) = told else { return true };
-        let told_for_ms = now_ms.saturating_sub(told.at_ms);
+    /// Returns a test for the alerts that the last notification did not cover.
+    ///
+    /// A count covers an alert, so that a flood is one message. Each budget has its own owner, and must be named.
+    fn is_new_since<'a>(&'a self, told: &'a Told) -> impl Fn(&Visible<'_>) -> bool + 'a {
         let hidden = self.suppressions_at(told.at_ms);
-        let is_new = |(subject, standing, severity): &(&Subject, &Standing, Severity)| {
-            standing.since_ms > told.at_ms || hidden.is_hidden(subject, *severity)
-        };
-        told.alerts.status != group.status()
-            || told_for_ms >= REPEAT_INTERVAL_MS
-            || told_for_ms >= GROUP_INTERVAL_MS && group.visible.iter().any(is_new)
+        let last_named = told.alerts.named.iter().map(|named| (named.since_ms, &named.labels)).max();
+        move |(subject, standing, severity)| {
+            let is_budget = matches!(standing.signal, Signal::BudgetUsed | Signal::BudgetExhausted);
+            standing.since_ms > told.at_ms
+                || is_budget && Some((standing.since_ms, &subject.labels)) > last_named
+                || hidden.is_hidden(subject, *severity)
+        }
     }
 
     /// Groups the firing alerts by rule and receiver.
@@ -142,8 +146,14 @@ impl Ledger {
         groups
     }
 
+    /// Builds the copies of a message for the `recipients` who lack it. Each is retried by itself, and delays nobody else.
+    #[must_use]
+    pub fn copies(&self, message: &Message, recipients: &[String]) -> Vec<Message> {
+        self.with_room(recipients.iter().map(|recipient| message.copy_for(recipient)).collect())
+    }
+
     /// Builds notices to the other receivers about an undeliverable message. Returns none if that receiver failed
-    /// recently, or if the message was itself a notice.
+    /// recently, or if the message was itself a notice or a copy for one recipient.
     #[must_use]
     pub fn notices(&self, given_up: &Message, reason: &str, policy: &Policy, at_ms: i64) -> Vec<Message> {
         let Message { receiver, content, .. } = given_up;
@@ -151,7 +161,7 @@ impl Ledger {
         let is_known = lately.into_iter().any(|other| other.message.receiver == *receiver);
 
         // Notices about failed notices would loop forever between two broken receivers.
-        if is_known || matches!(content, Content::Undelivered { .. }) {
+        if is_known || matches!(content, Content::Undelivered { .. }) || given_up.destination().1.is_some() {
             return Vec::new();
         }
 
@@ -170,11 +180,13 @@ impl Ledger {
     }
 }
 
+/// An alert that is not silenced, with its severity.
+type Visible<'a> = (&'a Subject, &'a Standing, Severity);
+
 /// Firing alerts of one rule for one receiver.
 #[derive(Debug, Default)]
 pub(super) struct Group<'a> {
-    /// Alerts that are not silenced, each with its severity.
-    pub(super) visible: Vec<(&'a Subject, &'a Standing, Severity)>,
+    pub(super) visible: Vec<Visible<'a>>,
 }
 
 impl Group<'_> {
@@ -184,6 +196,16 @@ impl Group<'_> {
         } else {
             Status::Firing
         }
+    }
+
+    /// Puts the new alerts first, from the oldest, and then the others, from the newest. The newest alert that a message
+    /// names therefore shows how far the naming has come.
+    fn in_order_of_news(&self, is_new: impl Fn(&Visible<'_>) -> bool) -> Self {
+        let mut by_age = self.visible.clone();
+        by_age.sort_by_key(|(_, standing, _)| standing.since_ms);
+        let (mut visible, known): (Vec<_>, Vec<_>) = by_age.into_iter().partition(is_new);
+        visible.extend(known.into_iter().rev());
+        Self { visible }
     }
 
     pub(super) fn alerts(&self, rule: &str, told: Option<&Told>) -> Alerts {
@@ -210,6 +232,14 @@ impl Group<'_> {
 }
 
 impl Told {
+    /// True if the group needs another notification.
+    fn needs_update(&self, group: &Group<'_>, is_new: impl Fn(&Visible<'_>) -> bool, now_ms: i64) -> bool {
+        let told_for_ms = now_ms.saturating_sub(self.at_ms);
+        self.alerts.status != group.status()
+            || told_for_ms >= REPEAT_INTERVAL_MS
+            || told_for_ms >= GROUP_INTERVAL_MS && group.visible.iter().any(is_new)
+    }
+
     /// Returns the same alerts, marked as resolved.
     fn over(&self) -> Alerts {
         Alerts { status: Status::Resolved, ..self.alerts.clone() }

@@ -43,7 +43,7 @@ impl Fixture {
                 labels: Labels::from([("node".to_owned(), (*node).to_owned())]),
             },
             change: *change,
-            signal: if *rule == "busy" { Signal::Breaches } else { Signal::NodeDown },
+            signal: if *rule == "busy" { self.rules[0].signal } else { Signal::NodeDown },
             value: 1.0,
             watch: Watch::default(),
         };
@@ -113,10 +113,10 @@ fn alerts_of_a_rule_are_told_together_at_first_then_what_came_to_them_and_that_a
     assert_eq!(fixture.change(1_000, &[("busy", "3", Fired)]), "", "one message a window");
     assert_eq!(fixture.change(2_000, &[("busy", "1", Resolved)]), "", "not all is over");
     assert_eq!(fixture.pass(GROUP_INTERVAL_MS - 1), "");
-    assert_eq!(fixture.pass(GROUP_INTERVAL_MS), "slack busy Firing 2/3");
+    assert_eq!(fixture.pass(GROUP_INTERVAL_MS), "slack busy Firing 3/2");
     assert_eq!(fixture.pass(3 * GROUP_INTERVAL_MS), "", "nothing came to them");
     assert_eq!(fixture.change(3 * GROUP_INTERVAL_MS, &[("busy", "2", Resolved)]), "");
-    assert_eq!(fixture.change(4 * GROUP_INTERVAL_MS, &[("busy", "3", Resolved)]), "slack busy Resolved 2/3");
+    assert_eq!(fixture.change(4 * GROUP_INTERVAL_MS, &[("busy", "3", Resolved)]), "slack busy Resolved 3/2");
     assert_eq!(fixture.change(4 * GROUP_INTERVAL_MS, &[("busy", "3", Fired)]), "slack busy Firing 3");
     let episodes: Vec<u64> = fixture
         .ledger
@@ -145,6 +145,35 @@ fn of_ten_thousand_alerts_at_once_one_message_names_ten() {
     let changes: Vec<_> = names.iter().map(|name| ("busy", name.as_str(), Fired)).collect();
     let named = names[..MOST_NAMED].join("/");
     assert_eq!(fixture.change(0, &changes), format!("slack busy Firing {named}+9990"));
+    assert_eq!(fixture.pass(GROUP_INTERVAL_MS), "");
+    assert!(fixture.change(2 * GROUP_INTERVAL_MS, &[("busy", "late", Fired)]).starts_with("slack busy Firing late/"));
+}
+
+#[test]
+fn every_budget_is_named_although_a_message_names_ten() {
+    let mut fixture = Fixture::new();
+    fixture.rules[0].signal = Signal::BudgetUsed;
+    let changes: Vec<_> = "a b c d e f g h i j k".split(' ').map(|key| ("busy", key, Fired)).collect();
+    assert_eq!(fixture.change(0, &changes), "slack busy Firing a/b/c/d/e/f/g/h/i/j+1");
+    assert_eq!(fixture.change(1_000, &[("busy", "l", Fired)]), "");
+    assert_eq!(fixture.pass(GROUP_INTERVAL_MS), "slack busy Firing k/l/j/i/h/g/f/e/d/c+2");
+    assert_eq!(fixture.pass(2 * GROUP_INTERVAL_MS), "");
+}
+
+#[test]
+fn a_copy_for_one_recipient_delays_nobody_else_and_never_follows_a_later_update() {
+    for (lacking, expected) in [(&["ann".to_owned()][..], "slack:ann busy Firing 1"), (&[], "")] {
+        let mut fixture = Fixture::new();
+        fixture.change(0, &[("busy", "1", Fired)]);
+        fixture.change(1, &[("busy", "1", Resolved)]);
+        for recipients in [&["ann".to_owned()][..], lacking] {
+            let message = fixture.ledger.due(1, &InheritedAttempts::default())[0];
+            let messages = fixture.ledger.copies(&fixture.ledger.outbox[&message].message, recipients);
+            let (attempt, outcome) = (fixture.claim(message), RecordedOutcome::Delivered(()));
+            fixture.ledger.apply(&Entry::Receipt { message, attempt, at_ms: 1, outcome, messages });
+        }
+        assert_eq!((fixture.due(1).as_str(), fixture.ledger.outbox.len()), (expected, 2 * lacking.len()));
+    }
 }
 
 #[test]

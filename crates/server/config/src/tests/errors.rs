@@ -245,7 +245,7 @@ fn a_rule_that_could_never_mean_anything_is_told_by_key() {
     let names = "error_rate, queue_full, circuit_trips, response_time, batch_failures, redis_latency, redis_unavailable, \
                  breaches, key_denials, usage_spike, degraded, leaderless, disk_failed, disk_full, node_down, mode, \
                  provider_slow, queue_stuck, dead_letters, workers_away, no_room, budget_used, queue_paused, \
-                 proxy_rejected, backup_age, command_rejected";
+                 proxy_rejected, backup_age, command_rejected, provider_account, budget_exhausted";
     for (rule, expected) in [
         ("r: {fire: 1}", format!("r.metric: {NO_RULE}")),
         ("r: {metric: mode}", format!("r.fire: {NO_RULE}")),

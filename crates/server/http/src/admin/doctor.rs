@@ -54,6 +54,7 @@ async fn gather(stats: &ClusterStats, check: Arc<ForwardAuthCheck>) -> Facts {
         missing,
         clocks,
         undelivered: undelivered(node),
+        failed_attempts: failed_attempts(node),
         proxies: proxies.replies,
         rejections: rejections.replies,
         limits: limits::gather(stats, check).await,
@@ -89,6 +90,18 @@ fn undelivered(node: &Node) -> BTreeMap<String, String> {
     let since_ms = node.alerts().time_ms() - RECENT_MS;
     node.alerts().read(|ledger| {
         let recent = ledger.undelivered().filter(|lost| lost.at_ms >= since_ms);
-        recent.map(|lost| (lost.message.receiver.clone(), lost.reason.clone())).collect()
+        recent.map(|lost| (lost.message.destination().0.to_owned(), lost.reason.clone())).collect()
     })
+}
+
+fn failed_attempts(node: &Node) -> BTreeMap<(String, Option<String>), u32> {
+    let mut most = BTreeMap::new();
+    node.alerts().read(|ledger| {
+        for (_, waiting) in ledger.outbox().filter(|(_, waiting)| waiting.failed_attempts() > 0) {
+            let (receiver, recipient) = waiting.message.destination();
+            let attempts = most.entry((receiver.to_owned(), recipient.map(str::to_owned))).or_default();
+            *attempts = waiting.failed_attempts().max(*attempts);
+        }
+    });
+    most
 }

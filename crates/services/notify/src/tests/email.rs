@@ -126,7 +126,8 @@ async fn what_the_server_says_decides_whether_there_is_another_attempt() {
     let cases = [
         (server.email(&["refused@a"]), "never", "email: the server rejected all recipients: refused@a"),
         (server.email(&["greylisted@a"]), "later", "451"),
-        (server.email(&["refused@a", "ops@a"]), "delivered", "rejected recipients: refused@a"),
+        (server.email(&["greylisted@a", "refused@a"]), "later", "rejected all recipients"),
+        (server.email(&["refused@a", "ops@a"]), "later", "rejected recipients: refused@a"),
         (email(&right, &["spam@a"]), "never", "looks like spam to (secret)"),
         (server.email(&["full@a"]), "later", "mailbox full"),
         (server.email(&["gone@a"]), MAYBE, "sent but not confirmed"),

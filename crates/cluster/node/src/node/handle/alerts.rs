@@ -34,7 +34,8 @@ impl Node {
 impl Alerts<'_> {
     /// Submits the node's measurements of the last second for alert evaluation.
     pub fn observe(self, sample: Sample) {
-        self.node.samples.add(self.node.me, sample, 0);
+        let budget_denials = self.node.budget_holds.take_denials();
+        self.node.samples.add(self.node.me, Sample { budget_denials, ..sample }, 0);
     }
 
     /// Submits the names of all job queues that account trouble has paused, for alert evaluation.

@@ -170,7 +170,12 @@ async fn a_new_leader_waits_for_the_attempt_of_its_predecessor() {
 #[tokio::test(start_paused = true)]
 async fn an_abandoned_message_is_reported_to_the_other_receivers() {
     let cluster = watching(1, Vec::new(), Signal::Mode, 0.5).await;
-    let retry = Attempt::Retry(RetryLater { after: None, may_have_arrived: false, reason: "busy".into() });
+    let retry = Attempt::Retry(RetryLater {
+        after: None,
+        may_have_arrived: false,
+        reason: "busy".into(),
+        recipients: Vec::new(),
+    });
     *cluster.notifier.failures.lock() = vec![Attempt::GivenUp("gone".into()), retry];
     let began_ms = cluster.nodes[&1].wall_ms();
     observe(&cluster, 6, reduced).await;
@@ -223,6 +228,8 @@ async fn an_open_breaker_raises_an_alert_for_its_endpoint() {
     let opened = GuardEntry::Breaker { lane: "app:search".into(), to, calls: Calls::default(), at_ms: node.wall_ms() };
     assert_eq!((node.guards().change(opened).await, observe(&cluster, 4, idle).await), (Ok(()), 1));
     assert!(node.alerts().read(|ledger| ledger.standing().all(|(subject, _)| subject.labels["endpoint"] == "search")));
+
+    assert_eq!(observe(&cluster, 150, idle).await, 1, "it fires while the breaker is open");
 }
 
 #[tokio::test(start_paused = true)]

@@ -117,7 +117,11 @@ export function explain({ rule, metric, labels = {} }) {
       update(result);
       /** @type {{metrics: any[]}} */
       const { metrics } = await api.get("/v1/alerts/explain", { ...labels, rule });
-      update(result, metrics.filter((each) => !metric || each.metric === metric).map(explanation));
+      const shown = metrics.filter((each) => !metric || each.metric === metric);
+      update(
+        result,
+        shown.map((each) => explanation({ rule, ...each })),
+      );
     },
   });
   dialog({ title: `How ${rule} is routed` }, result, question);

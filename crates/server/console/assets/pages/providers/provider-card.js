@@ -1,5 +1,6 @@
 // One provider: its health, its headroom and its totals.
 import { badge, card, fmt, h, href, menu, meter, navigate, notice, userText } from "../../kit.js";
+import { accountProblem } from "../alerts/metrics.js";
 import { dollars, sum } from "../spend/amounts.js";
 import { editProvider, removeProvider, setPrice } from "./provider-dialogs.js";
 import { KINDS, LIMITS, errorCount } from "./usage.js";
@@ -31,6 +32,9 @@ export function providerCard(usage) {
       ),
       provider.status !== "ready" &&
         notice("bad", "This node cannot use the provider's credentials", "Edit the provider and enter its API key."),
+      usage.accountProblems.map((cause) =>
+        notice("bad", "Calls to this provider fail", `${accountProblem(cause)[1]} A successful call ends this notice.`),
+      ),
       breakers(usage),
       limits.map((limit) => headroom(provider, limit)),
       !limits.length &&
@@ -40,9 +44,10 @@ export function providerCard(usage) {
 }
 
 /** @param {Usage} usage */
-function health({ provider, models, lanes, limits }) {
+function health({ provider, models, lanes, limits, accountProblems }) {
   const states = lanes.map((lane) => lane.breaker.state);
   if (provider.status !== "ready") return badge("Needs its API key", "bad");
+  if (accountProblems.length) return badge(accountProblem(accountProblems[0])[0], "bad");
   if (states.includes("open")) return badge("Breaker open", "bad");
   if (states.includes("half_open")) return badge("Breaker probing", "warn");
   if (limits.some(({ used, capacity }) => used >= capacity)) return badge("At its limit", "warn");

@@ -8,6 +8,7 @@ import { readBuckets } from "../spend/buckets.js";
  * @property {any} provider
  * @property {any[]} models Call statistics.
  * @property {any[]} lanes The circuit breakers of its models.
+ * @property {string[]} accountProblems The causes of its firing `provider_account` alerts.
  * @property {{kind: string, capacity: number, used: number}[]} limits
  */
 
@@ -46,10 +47,11 @@ export function usageLoader() {
   /** @type {Sample[]} */
   let samples = [];
   return async () => {
-    const [{ providers }, stats, { lanes }] = await Promise.all([
+    const [{ providers }, stats, { lanes }, { firing }] = await Promise.all([
       api.get("/v1/providers"),
       api.get("/v1/llm/stats", { scope: "cluster" }),
       api.get("/v1/lanes"),
+      api.get("/v1/alerts"),
     ]);
     /** @type {number[]} */
     const missing = (stats.missing ?? []).map((/** @type {any} */ { node }) => node);
@@ -66,6 +68,7 @@ export function usageLoader() {
         provider,
         models: modelsOf(latest, provider.id),
         lanes: lanes.filter((/** @type {any} */ lane) => lane.name.startsWith(`llm:${provider.id}/`)),
+        accountProblems: accountProblems(firing, provider.id),
         limits: await readLimits(
           provider,
           pace(samples[0], latest, provider.id) ?? (await estimatePace(latest, provider.id)),
@@ -81,6 +84,15 @@ export function usageLoader() {
  * @param {string} id
  */
 const modelsOf = ({ models }, id) => models.filter((model) => model.provider === id);
+
+/**
+ * @param {any[]} alerts
+ * @param {string} id
+ */
+function accountProblems(alerts, id) {
+  const own = alerts.filter(({ metric, labels }) => metric === "provider_account" && labels.provider === id);
+  return [...new Set(own.map(({ labels }) => labels.cause))];
+}
 
 /**
  * Returns a provider's requests and tokens per minute, by kind of limit.
