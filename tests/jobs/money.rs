@@ -254,3 +254,22 @@ async fn messages_wait_if_their_provider_is_removed() {
         shop.until_field(batch, "succeeded", 1).await;
     }
 }
+
+#[tokio::test]
+async fn a_new_key_does_not_show_the_calls_of_an_old_one_with_its_name() {
+    let shop = Shop::start().await;
+    let create = async || shop.cluster.post(1, "/v1/keys", json!({"team": "old", "budgets": ["$1/month"]})).await.body;
+    let call = |key: Value, prompt: &str| {
+        let body = json!({"model": "patient/m", "max_tokens": 9, "messages": [{"role": "user", "content": prompt}]});
+        reply(client().post(format!("{}{CHAT}", shop.url)).bearer_auth(key["token"].as_str().unwrap()).json(&body))
+    };
+    tokio::spawn(call(create().await, "slow"));
+    shop.until_received("slow", 1).await;
+    run(&shop.url, "keys revoke old", 0);
+    call(create().await, "fine").await.assert(200, "ok");
+    until("the call is settled", PATIENCE, async || {
+        let budget = shop.get("/v1/keys/old").await["limits"][0].take();
+        budget["spent"] == CALL_MICROS && budget["reserved"] == 0
+    })
+    .await;
+}

@@ -5,10 +5,11 @@ mod watches;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
 
+use arc_swap::ArcSwap;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tollgate_alerts::Labels;
-use tollgate_limiter::{Key, Matched};
+use tollgate_limiter::{BucketId, Key, LimitId, Limits, Matched};
 use tollgate_router::request::Request;
 
 use self::watches::Watches;
@@ -35,6 +36,8 @@ pub(crate) trait BatchHolds: Send + Sync {
 pub struct BudgetHolds {
     /// The node's region; empty if it has none.
     region: String,
+    /// A new limit with a deleted one's name has the same keys, but not its reservations.
+    limits: Arc<ArcSwap<Limits>>,
     buckets: Mutex<BTreeMap<Key, Held>>,
     /// Locked after the buckets.
     watches: Mutex<Watches>,
@@ -46,6 +49,7 @@ pub struct BudgetHolds {
 
 #[derive(Debug, Default)]
 struct Held {
+    limit: Option<LimitId>,
     labels: Labels,
     /// Wide enough that no sum of reservations overflows.
     units: u128,
@@ -58,13 +62,13 @@ struct Held {
 /// Counts one call's reserved units until it is dropped.
 #[derive(Debug)]
 pub struct BudgetHold {
-    units: Vec<(Key, u64)>,
+    units: Vec<(BucketId, u64)>,
     all: Arc<BudgetHolds>,
 }
 
 impl BudgetHolds {
-    pub(crate) fn new(region: String) -> Self {
-        Self { region, ..Self::default() }
+    pub(crate) fn new(region: String, limits: Arc<ArcSwap<Limits>>) -> Self {
+        Self { region, limits, ..Self::default() }
     }
 
     /// Submits a request's `budgets` for alerting. `reserved` returns its amount of a unit, which is 0 after a denial.
@@ -82,10 +86,14 @@ impl BudgetHolds {
             );
             let mut all = self.buckets.lock();
             let held = all.entry(bucket.key).or_default();
+            let limit = Some(bucket.limit);
+            if held.limit != limit {
+                *held = Held::default();
+            }
             let total = held.units + u128::from(units);
-            *held = Held { labels, units: total, peak: held.peak.max(total), idle_reports: 0 };
+            *held = Held { limit, labels, units: total, peak: held.peak.max(total), idle_reports: 0 };
             self.watches.lock().add(bucket.key, units);
-            (bucket.key, units)
+            (*bucket, units)
         };
         BudgetHold { units: budgets.iter().map(add).collect(), all: Arc::clone(self) }
     }
@@ -105,7 +113,12 @@ impl BudgetHolds {
 
     /// The units that this node's calls hold in a bucket.
     pub fn of(&self, key: Key) -> u64 {
-        self.buckets.lock().get(&key).map_or(0, |held| held.units.try_into().unwrap_or(u64::MAX))
+        self.units(self.buckets.lock().get(&key))
+    }
+
+    fn units(&self, held: Option<&Held>) -> u64 {
+        let is_current = |held: &&Held| held.limit.is_some_and(|id| self.limits.load().with_id(id).is_some());
+        held.filter(is_current).map_or(0, |held| held.units.try_into().unwrap_or(u64::MAX))
     }
 
     /// Returns the buckets used lately, each with the most units held since the last report.
@@ -124,8 +137,8 @@ impl BudgetHolds {
 impl Drop for BudgetHold {
     fn drop(&mut self) {
         let mut all = self.all.buckets.lock();
-        for (key, units) in &self.units {
-            let Some(held) = all.get_mut(key) else { continue };
+        for (BucketId { limit, key }, units) in &self.units {
+            let Some(held) = all.get_mut(key).filter(|held| held.limit == Some(*limit)) else { continue };
             held.units -= u128::from(*units);
             if held.units == 0 && all.len() > MAX_BUCKETS {
                 all.remove(key);
@@ -136,12 +149,17 @@ impl Drop for BudgetHold {
 
 #[cfg(test)]
 mod tests {
+    use tollgate_limiter::Receipt;
+
     use super::*;
 
     fn hold(all: &Arc<BudgetHolds>, bits: u128, units: u64) -> BudgetHold {
-        let key = Key::from_bits(bits);
-        all.buckets.lock().insert(key, Held { units: units.into(), peak: units.into(), ..Held::default() });
-        BudgetHold { units: vec![(key, units)], all: Arc::clone(all) }
+        let bucket = Receipt::of_nothing(Key::from_bits(bits)).bucket;
+        all.buckets.lock().insert(
+            bucket.key,
+            Held { limit: Some(bucket.limit), units: units.into(), peak: units.into(), ..Held::default() },
+        );
+        BudgetHold { units: vec![(bucket, units)], all: Arc::clone(all) }
     }
 
     #[test]

@@ -86,6 +86,7 @@ impl Components {
             budget: memory_cap.clone(),
         };
 
+        let router_limits = Arc::new(ArcSwap::new(Arc::clone(&limits)));
         Self {
             inboxes: (0..identity.shards).map(|_| Arc::default()).collect(),
             slots: (0..identity.shards).map(|_| Arc::default()).collect(),
@@ -95,8 +96,8 @@ impl Components {
             lease: Arc::default(),
             slices: Arc::default(),
             publisher: MetadataPublisher {
-                shards: watch::Sender::new(Arc::clone(&limits)),
-                router: Arc::new(ArcSwap::new(limits)),
+                shards: watch::Sender::new(limits),
+                router: Arc::clone(&router_limits),
                 denials: Arc::default(),
                 changes: Arc::default(),
                 locality: Arc::new(Locality::new(options.location.region.clone())),
@@ -112,7 +113,10 @@ impl Components {
             },
             memory_cap,
             samples: Arc::default(),
-            budget_holds: Arc::new(BudgetHolds::new(options.location.region.clone().unwrap_or_default())),
+            budget_holds: Arc::new(BudgetHolds::new(
+                options.location.region.clone().unwrap_or_default(),
+                router_limits,
+            )),
             warning_queue: Arc::default(),
             attempts: Attempts::default(),
             release_queue: Arc::default(),

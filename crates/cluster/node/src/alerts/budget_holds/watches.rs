@@ -68,7 +68,7 @@ impl BudgetHolds {
         let watches = &mut watches.by_bucket;
         watches.retain(|_, watch| watch.began.elapsed() < WATCH_LIFETIME);
         if matches!(step, WatchStep::Begin) && watches.len() < MAX_WATCHES {
-            let units = buckets.get(&key).map_or(0, |held| held.units.try_into().unwrap_or(u64::MAX));
+            let units = self.units(buckets.get(&key));
             watches.entry(key).or_insert(Watch { id, began: Instant::now(), units });
         }
 
