@@ -127,26 +127,27 @@ struct RecordedProviders {
 impl Recording {
     fn read(fixture: Fixture, name: &str) -> Self {
         let mut recording: Self = fixture.json(&format!("{name}.json"));
-        recording.expect_default_policy("file");
+
+        // The file's limits have today's default for `on_unavailable`, in place of the recorded one.
+        let limits = recording.responses.get_mut("/v1/limits").and_then(|list| list["limits"].as_array_mut());
+        for limit in limits.into_iter().flatten().filter(|limit| limit["source"] == "file") {
+            limit["on_unavailable"] = json!("error");
+        }
         recording
     }
 
-    /// The recorded response, in which the rates of the configuration file have today's default algorithm.
+    /// The recorded response, in which the rates of the configuration file have today's default algorithm. It
+    /// omits how a provider's limits count, because a finalized cluster derives that from the provider again.
     fn with_default_algorithms(path: &str, mut response: Value) -> Value {
         let limits = response.get_mut("limits").and_then(Value::as_array_mut).filter(|_| path == "/v1/limits");
-        let is_rate = |limit: &&mut Value| limit["source"] == "file" && limit["rate"].as_u64() > Some(0);
-        for limit in limits.into_iter().flatten().filter(is_rate) {
-            (limit["algorithm"], limit["burst_limit"]) = (json!("sliding_window"), Value::Null);
+        for limit in limits.into_iter().flatten() {
+            if limit["source"] == "file" && limit["rate"].as_u64() > Some(0) {
+                (limit["algorithm"], limit["burst_limit"]) = (json!("sliding_window"), Value::Null);
+            } else if limit["source"] == "provider" {
+                *limit = json!({"name": limit["name"], "match": limit["match"], "unit": limit["unit"]});
+            }
         }
         response
-    }
-
-    /// Expects the limits from this source to have today's default for `on_unavailable`, in place of the recorded one.
-    fn expect_default_policy(&mut self, source: &str) {
-        let limits = self.responses.get_mut("/v1/limits").and_then(|list| list["limits"].as_array_mut());
-        for limit in limits.into_iter().flatten().filter(|limit| limit["source"] == source) {
-            limit["on_unavailable"] = json!("error");
-        }
     }
 
     async fn start_providers(&self) -> RecordedProviders {
@@ -334,6 +335,8 @@ async fn finalize(cluster: &mut Cluster) {
     }
     let finalized = async || cluster.post(1, "/v1/cluster/finalize", json!({})).await.status == 200;
     until("the upgrade is finalized", READY, finalized).await;
+    let algorithm = async || read(cluster, 1, "/v1/limits/provider%2Fexample%2Ftpm").await["algorithm"].take();
+    until("the provider's limits are windows", READY, async || algorithm().await == "sliding_window").await;
     cluster.balanced().await;
     cluster.numbers().for_each(|node| cluster.kill(node));
     cluster.start_all().await;

@@ -17,6 +17,7 @@ mod legacy;
 mod money;
 mod packages;
 mod parameters;
+mod provider_room;
 mod results;
 #[expect(dead_code, reason = "the proxy's tests use the rest of this fixture")]
 #[path = "../llm/scripted.rs"]

@@ -54,12 +54,13 @@ async fn what_a_provider_counts_is_charged_whatever_the_client_has_asked_for() {
     let provider = Provider::start(&[]);
     let (_cluster, urls) = nodes(1).await;
     let url = &urls[0];
-    let limits = json!({"limits": {"tpm": 1_000}});
+    let limits = json!({"kind": "anthropic", "base_url": provider.url, "limits": {"tpm": 1_000}});
     set(url, Method::POST, "/v1/providers", &provider.document("example", &limits)).await;
     let route = json!({"providers": [{"id": "example"}], "on_limit": "fail"});
     set(url, Method::PUT, "/v1/routes/chat", &route).await;
 
     // Five thousand tokens each, of which the client announces none; and more than can be charged at once.
+    // Anthropic's limit is a token bucket, so the wait shows the debt.
     for (usage, minutes) in [(5_000, 9), (1_000_000, 10)] {
         let text = format!("/usage {usage}");
         assert_eq!(ask(url, "chat/m", &text, json!({"max_tokens": 0})).await.status, 200);

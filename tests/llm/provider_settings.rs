@@ -94,7 +94,7 @@ async fn changing_prices_keeps_other_models_the_cache_and_limits() {
     let listed = json!({"models": {"n": {"name": "n", "input_price": 7, "output_price": 7}}});
     set(url, Method::PATCH, "/v1/providers/p", &listed).await;
     assert_eq!((price(url, "n", "four").await, price(url, "m", "four").await), (Some(7), Some(2)));
-    assert!(run(url, "prices set p n --input 1", 0).contains("takes precedence over --input"));
+    assert!(run(url, "prices set p n --input 1", 0).contains("takes precedence for n"));
     assert!(run(url, "prices set p half --input 1", 0).contains("--output is not set"));
     assert!(!run(url, "prices set p half --output 1", 0).contains("warning"));
 }

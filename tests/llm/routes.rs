@@ -14,13 +14,13 @@ use tollgate_test_support::wait::until;
 /// Enough calls for what they usually take to be known, and for one of them to be made twice.
 const CALLS: usize = 40;
 
-/// Tokens a minute: ten come back in a second.
+/// Tokens a minute.
 const TOKENS: u64 = 600;
 
 #[tokio::test]
 async fn a_route_of_the_configuration_finds_another_way_to_an_answer() {
     let provider = Provider::start(&["--key", "sk-configured"]);
-    let limited = json!({"api_key": "sk-configured", "limits": {"tpm": TOKENS}});
+    let limited = json!({"api_key": "sk-configured", "limits": {"tpm": TOKENS}, "models": {"m": {"name": "m"}}});
     let free = provider.document("free", &json!({"api_key": "sk-configured"}));
     let sized = json!({"api_key": "sk-configured", "limits": {"tpm": 5_000}, "models": {"m": {"name": "m"}}});
     let providers = [free, provider.document("example", &limited), provider.document("sized", &sized)];

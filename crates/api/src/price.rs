@@ -6,10 +6,15 @@ use crate::{ProviderKind, integer};
 
 /// The prices and token limits of a model. Each price is from 0 to 1,000,000. In an override, an omitted field keeps
 /// its built-in value.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, expecting = "prices, such as {\"input\": 2.5, \"output\": 10}")]
 pub struct PriceDocument {
+    /// A built-in model, such as `gpt-5.5`, whose prices, surcharges, token limits and tokenizer apply. The other fields
+    /// override its values.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
+    pub like: Option<String>,
     /// Dollars per million input tokens.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false, minimum = 0))]

@@ -27,9 +27,6 @@ async fn a_backup_of_definitions_restores() {
         let cluster = Cluster::of(&recording.places(&faketime, &empty)).await;
         output_of(tollgate().args(["restore", "--url", &cluster.urls()[0]]).arg(fixture.path("backup.json")));
 
-        // A provider's limits are derived from the provider again.
-        recording.expect_default_policy("provider");
-
         // A restored token has a new id and a new secret.
         let mut expected = std::mem::take(&mut recording.responses);
         let tokens = expected.get_mut("/v1/tokens").and_then(|list| list["tokens"].as_array_mut());
@@ -46,6 +43,7 @@ async fn a_backup_of_definitions_restores() {
         let mut found = Vec::new();
         for path in ["/v1/limits", "/v1/providers", "/v1/routes", "/v1/tokens", "/v1/sizing/bounds"] {
             let Some(recorded) = expected.get(path) else { continue };
+            let recorded = &Recording::with_default_algorithms(path, recorded.clone());
             differences(&format!("GET {path} $"), recorded, &read(&cluster, 1, path).await, &mut found);
         }
         found.extend(recording.matching_differences(&cluster).await);

@@ -81,6 +81,14 @@ pub enum Failure {
         /// The cause.
         problem: String,
     },
+    /// The file is not a valid list of prices.
+    #[error("{file}: {problem}; nothing was saved")]
+    NotPrices {
+        /// The path from the command line, with the line if it is known.
+        file: String,
+        /// What is wrong.
+        problem: String,
+    },
     /// The file is not a valid limit definition.
     #[error("{file}: {problem}")]
     NotALimit {

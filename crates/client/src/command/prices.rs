@@ -1,9 +1,14 @@
 //! `tollgate prices`: lists model prices and changes a provider's overrides.
 
+mod file;
+mod import;
+mod litellm;
+
 use clap::{Args, Subcommand};
 use serde_json::json;
 use tollgate_api::{PriceDocument, PriceList, Problem, ProviderAnswer, json_name};
 
+use self::import::ImportArguments;
 use super::outcome::DEADLINE;
 use super::{Connection, Failure, Outcome, Verdict, table};
 use crate::Error;
@@ -14,7 +19,9 @@ const EXAMPLES: &str = "\
 Examples:
   tollgate prices list
   tollgate prices set openai gpt-4o --input 2.5 --output 10 --cache-read 1.25
+  tollgate prices set azure production --like gpt-5.5
   tollgate prices set local '*' --input 0 --output 0
+  tollgate prices import model_prices_and_context_window.json --provider openai
   tollgate prices unset openai gpt-4o
 
 Exit code: 0 success, 2 error";
@@ -41,6 +48,8 @@ enum PricesCommand {
         #[command(flatten)]
         prices: Box<PriceFlags>,
     },
+    /// Save the prices in a file for one provider, as one change
+    Import(ImportArguments),
     /// Remove an override
     Unset {
         /// Provider ID
@@ -52,6 +61,9 @@ enum PricesCommand {
 
 #[derive(Args, Clone, Debug, PartialEq)]
 struct PriceFlags {
+    /// Built-in model whose prices, surcharges, token limits and tokenizer apply, unless overridden
+    #[arg(long, value_name = "MODEL")]
+    like: Option<String>,
     /// Dollars per million input tokens
     #[arg(long, value_name = "DOLLARS", value_parser = dollars)]
     input: Option<f64>,
@@ -111,6 +123,7 @@ struct PriceFlags {
 impl PriceFlags {
     fn to_document(&self) -> PriceDocument {
         PriceDocument {
+            like: self.like.clone(),
             input: self.input,
             output: self.output,
             cache_read: self.cache_read,
@@ -141,36 +154,27 @@ pub(super) fn dollars(text: &str) -> Result<f64, String> {
 
 pub(super) async fn execute(arguments: &PricesArguments, connection: &Connection, is_terminal: bool) -> Outcome {
     let command = arguments.command.as_ref().unwrap_or(&PricesCommand::List);
-    let reply = match send(command, connection).await {
-        Ok(reply) => reply,
+    let (reply, text) = match run(command, connection, is_terminal).await {
+        Ok(sent) => sent,
         Err(failure) => return Outcome::failed(failure),
-    };
-    let text = match command {
-        PricesCommand::List => reply.answer().map(|list| render(list, is_terminal)),
-        PricesCommand::Set { provider, model, prices } => reply.answer().map(|saved| {
-            eprint!("{}", warnings(&saved, model, prices));
-            format!("saved prices of {provider}/{model}\n")
-        }),
-        PricesCommand::Unset { provider, model } => {
-            reply.answer().map(|_: ProviderAnswer| format!("removed prices of {provider}/{model}\n"))
-        }
     };
     let outcome = text.map_or_else(Outcome::failed, |text| Outcome { text, verdict: Ok(Verdict::Yes) });
     if connection.json { outcome.with_raw(&reply.body) } else { outcome }
 }
 
 /// Reports half a price, and a price that an entry in `models` hides. Half a price is valid, such as for embeddings.
-fn warnings(saved: &ProviderAnswer, model: &str, flags: &PriceFlags) -> String {
+fn warnings(saved: &ProviderAnswer, model: &str, flags: &PriceDocument) -> String {
     let listed = saved.models.get(model).or_else(|| saved.models.values().find(|listed| listed.name == model));
     let (listed, entry) = (listed.cloned().unwrap_or_default(), saved.prices.get(model));
+    let is_like = entry.is_some_and(|entry| entry.like.is_some());
     let mut text = String::new();
     for (side, flag, in_prices, in_models) in [
         ("input", flags.input, entry.and_then(|entry| entry.input), listed.input_price),
         ("output", flags.output, entry.and_then(|entry| entry.output), listed.output_price),
     ] {
-        if flag.is_some() && in_models.is_some() {
-            text += &format!("warning: `{side}_price` in the provider's `models` takes precedence over --{side}\n");
-        } else if flags.input.or(flags.output).is_some() && in_prices.or(in_models).is_none() {
+        if (flag.is_some() || flags.like.is_some()) && in_models.is_some() {
+            text += &format!("warning: `{side}_price` in the provider's `models` takes precedence for {model}\n");
+        } else if flags.input.or(flags.output).is_some() && in_prices.or(in_models).is_none() && !is_like {
             text += &format!(
                 "warning: --{side} is not set for {model}; unless it has a built-in or pattern price, \
                  calls with {side} tokens are unpriced and money limits reject them\n"
@@ -180,18 +184,31 @@ fn warnings(saved: &ProviderAnswer, model: &str, flags: &PriceFlags) -> String {
     text
 }
 
-async fn send(command: &PricesCommand, connection: &Connection) -> Result<Reply, Failure> {
+/// The node's last response, and the text to print for it.
+type Sent = (Reply, Result<String, Failure>);
+
+async fn run(command: &PricesCommand, connection: &Connection, is_terminal: bool) -> Result<Sent, Failure> {
     let client = connection.client(DEADLINE)?;
-    let call = match command {
-        PricesCommand::List => Call::prices(),
+    match command {
+        PricesCommand::List => {
+            let reply = client.send(&Call::prices()).await?;
+            let text = reply.answer().map(|list| render(list, is_terminal)).map_err(Failure::from);
+            Ok((reply, text))
+        }
         PricesCommand::Set { provider, model, prices } => {
             let prices = prices.to_document();
             if prices == PriceDocument::default() {
-                let detail = "specify a price or a token limit, such as --input 2.5 --output 10";
-                return Err(Error::Refused(Problem::new(400, "Bad Request", detail)).into());
+                return Err(bad_request(
+                    "specify a price or a token limit, such as --input 2.5 --output 10, or --like",
+                ));
             }
-            Call::patch_provider(provider, &json!({"prices": {model: prices}}))
+            let reply = client.send(&Call::patch_provider(provider, &json!({"prices": {model: prices}}))).await?;
+            if let Ok(saved) = reply.answer() {
+                eprint!("{}", warnings(&saved, model, &prices));
+            }
+            Ok(confirmed(reply, format!("saved prices of {provider}/{model}\n")))
         }
+        PricesCommand::Import(arguments) => import::run(arguments, &client).await,
         PricesCommand::Unset { provider, model } => {
             // A merge patch succeeds even if the entry does not exist, which would hide a typo.
             let current: ProviderAnswer = client.send(&Call::provider(provider)).await?.answer()?;
@@ -199,10 +216,20 @@ async fn send(command: &PricesCommand, connection: &Connection) -> Result<Reply,
                 let detail = format!("provider {provider} has no entry {model:?} in `prices`; see `tollgate prices`");
                 return Err(Error::Refused(Problem::new(404, "Not Found", detail)).into());
             }
-            Call::patch_provider(provider, &json!({"prices": {model: null}}))
+            let reply = client.send(&Call::patch_provider(provider, &json!({"prices": {model: null}}))).await?;
+            Ok(confirmed(reply, format!("removed prices of {provider}/{model}\n")))
         }
-    };
-    Ok(client.send(&call).await?)
+    }
+}
+
+/// Prints `text` if the node has responded with the provider.
+fn confirmed(reply: Reply, text: String) -> Sent {
+    let text = reply.answer().map(|_: ProviderAnswer| text).map_err(Failure::from);
+    (reply, text)
+}
+
+fn bad_request(detail: impl Into<String>) -> Failure {
+    Error::Refused(Problem::new(400, "Bad Request", detail.into())).into()
 }
 
 fn render(PriceList { date, built_in, overrides }: PriceList, is_terminal: bool) -> String {
@@ -223,6 +250,6 @@ fn row(owner: String, model: String, prices: &PriceDocument) -> [String; 8] {
     let [input, output, read, write, max_output] =
         ["input", "output", "cache_read", "cache_write", "max_output_tokens"]
             .map(|name| fields.remove(name).map_or_else(|| "-".to_owned(), |value| value.to_string()));
-    let other: Vec<String> = fields.iter().map(|(name, value)| format!("{name}={value}")).collect();
+    let other: Vec<String> = fields.iter().map(|(name, value)| format!("{name}={value}").replace('"', "")).collect();
     [owner, model, input, output, read, write, max_output, other.join(" ")]
 }

@@ -136,7 +136,7 @@ impl AddProviderArguments {
         };
         let mut prices = BTreeMap::new();
         for ModelPrice(model, price) in &self.prices {
-            if prices.insert(model.clone(), *price).is_some() {
+            if prices.insert(model.clone(), price.clone()).is_some() {
                 let detail = format!("--price is given twice for {model}");
                 return Err(Error::Refused(Problem::new(400, "Bad Request", detail)).into());
             }

@@ -51,6 +51,7 @@ const PHRASES: &[(&str, Cause)] = &[
     ("key limit exceeded", Cause::SpendLimit),
     ("insufficient balance", Cause::NoCredit),
     // Amazon Bedrock and xAI, also behind OpenRouter.
+    ("please make sure your api key is valid", Cause::Key),
     ("input is too long for requested model", Cause::Context),
     ("maximum prompt length", Cause::Context),
     ("used all available credits", Cause::NoCredit),

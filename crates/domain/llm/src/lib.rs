@@ -39,9 +39,11 @@ mod price_table;
 mod prompt_cache;
 mod provider;
 mod provider_error;
+mod provider_limits;
 mod provider_parameters;
 mod rate_headers;
 mod record;
+mod remainder;
 mod retry_budget;
 mod route;
 mod searches;
@@ -62,7 +64,9 @@ pub use backoff::{Backoff, Jitter, RetryRules};
 pub use batch_api::{
     BATCH_TAG_KEY, BatchFault, BatchResult, RemoteBatch, RemoteState, batch_request, batch_request_size,
 };
-pub use batch_budget::{WorstCaseRange, batch_room, leaves_room, rounds};
+pub use batch_budget::{
+    ROOM_PAUSE, WorstCaseRange, batch_room, kept_for_live_calls, leaves_room, rounds, wait_for_room,
+};
 pub use body_error::CallBodyError;
 pub use bounds::{input_bound, output_bound};
 pub use budget::{Charge, MIN_OUTPUT_CAP, may_queue, output_cap, unseen_output};
@@ -83,13 +87,15 @@ pub use price_override::PriceOverride;
 pub use price_table::{PRICES_DATE, built_in_prices};
 pub use prompt_cache::CacheReads;
 pub use provider::{
-    MODEL_LABEL, Model, OutboundProxy, PROVIDER_LABEL, Prices, Provider, ProviderKind, ProviderLimits, ROUTE_LABEL,
-    StoredKey, TEAM_LABEL, USER_LABEL,
+    MODEL_LABEL, Model, OutboundProxy, PROVIDER_LABEL, Prices, Provider, ProviderKind, ROUTE_LABEL, StoredKey,
+    TEAM_LABEL, USER_LABEL,
 };
 pub use provider_error::ProviderError;
+pub use provider_limits::ProviderLimits;
 pub use provider_parameters::PARAMETERS_KEY;
 pub use rate_headers::rate_headers;
 pub use record::{AnswerSource, CallFailure, CallRecord, CallStats, LatencyTrend, ModelStats};
+pub use remainder::Remainder;
 pub use retry_budget::RetryBudget;
 pub use route::{Candidate, OnLimit, Route, RouteProvider, Strategy, order};
 pub use searches::affordable_searches;

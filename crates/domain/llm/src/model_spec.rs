@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 use tollgate_limiter::Pattern;
 
 use crate::images::ImagePricing;
-use crate::price_table::{base_name, bedrock_row, row};
-use crate::{Model, PriceOverride, Prices, Provider, ProviderKind};
+use crate::price_table::{base_name, bedrock_row, family, row};
+use crate::{Model, PriceOverride, Prices, Provider};
 
 /// The number of tokens that a price covers, and a factor of 1.
 pub(crate) const MILLION: u64 = 1_000_000;
@@ -19,6 +19,8 @@ pub struct ModelSpec {
     pub max_output: Option<u64>,
     /// The known prices.
     pub prices: PriceOverride,
+    /// The built-in model that this one is, or is like.
+    pub built_in_name: Option<&'static str>,
     pub(crate) factors: Factors,
     pub(crate) overhead: Overhead,
     pub(crate) image_pricing: ImagePricing,
@@ -79,23 +81,28 @@ impl Default for Overhead {
 
 impl Provider {
     /// Resolves a model's prices and limits. The model's own take precedence over `prices`, and those over the table.
+    /// A model that the table lacks gets the rules of its family.
     pub fn spec(&self, model: &Model) -> ModelSpec {
         let name = model.name.as_str();
-        let (base, mut spec) = match row(self.kind, name) {
-            Some((base, spec)) => (base, *spec),
-            None => (base_name(name), ModelSpec::unknown(self.kind, name)),
-        };
-        if bedrock_row(name).is_some_and(|(_, is_regional)| is_regional) {
-            let [input, output] = [spec.prices.input, spec.prices.output].map(|price| Some(scale(price?, 11, 10)));
-            spec.apply(&PriceOverride { input, output, ..PriceOverride::default() });
-        }
-
+        let own_row = row(self.kind, name);
+        let base = own_row.map_or_else(|| base_name(name), |(base, _)| base);
         let specificity = |key: &str| match key {
             _ if key == name => Some((3, 0)),
             _ if self.models.get(key).is_some_and(|listed| listed.name == name) => Some((2, 0)),
             _ if key == base => Some((1, 0)),
             _ => (key.contains('*') && Pattern::new(key).matches(name)).then_some((0, key.len())),
         };
+
+        let like = self.like.iter().filter_map(|(key, like)| Some((specificity(key)?, like.as_str()))).max();
+        let like = like.map(|(_, like)| like);
+        let built_in = like.map_or(own_row, |like| row(self.kind, like));
+        let rules = if built_in.is_none() { family(self.kind, name) } else { None };
+        let mut spec = built_in.map_or_else(|| rules.map(ModelSpec::of_family).unwrap_or_default(), |(_, spec)| *spec);
+        if bedrock_row(like.unwrap_or(name)).is_some_and(|(_, is_regional)| is_regional) {
+            let [input, output] = [spec.prices.input, spec.prices.output].map(|price| Some(scale(price?, 11, 10)));
+            spec.apply(&PriceOverride { input, output, ..PriceOverride::default() });
+        }
+
         let mut matching: Vec<_> = self.prices.iter().filter_map(|(key, set)| Some((specificity(key)?, set))).collect();
         matching.sort_by_key(|(specificity, _)| *specificity);
         matching.into_iter().for_each(|(_, set)| spec.apply(set));
@@ -103,6 +110,7 @@ impl Provider {
         if let Some(set) = model.prices.map(Prices::to_override) {
             spec.apply(&PriceOverride { cached_input: set.cached_input.or(set.input), ..set });
         }
+        rules.into_iter().for_each(|rules| spec.derive_prices(&rules.prices));
         spec.may_ignore_zero_cap = !self.kind.is_openai();
         spec.prices.context_window = model.context_window.or(spec.prices.context_window);
         ModelSpec { context_window: spec.prices.context_window, max_output: spec.prices.max_output, ..spec }
@@ -116,15 +124,28 @@ impl ModelSpec {
         self.prices.input.map_or(u64::MAX, |input| input.saturating_add(output))
     }
 
-    /// A model without a row. Grok's system prompt is longer than the default allows.
-    fn unknown(kind: ProviderKind, name: &str) -> Self {
-        let mut spec = Self::default();
-        if kind == ProviderKind::Anthropic || name.contains("claude") {
-            spec.caches_on_request = true;
-        } else if name.contains("grok") {
-            spec.overhead.framing = 1_250;
-        }
-        spec
+    /// A model without a row. Nothing is known of its template, so it also gets the default's overhead.
+    fn of_family(rules: &Self) -> Self {
+        let (own, default) = (rules.overhead, Overhead::default());
+        let overhead =
+            Overhead { framing: own.framing.max(default.framing), image: own.image.max(default.image), ..default };
+        Self { factors: rules.factors, overhead, caches_on_request: rules.caches_on_request, ..Self::default() }
+    }
+
+    /// Fills in the prices that the operator has omitted, from a family's multiples of the input and output price.
+    fn derive_prices(&mut self, rules: &PriceOverride) {
+        let set = self.prices;
+        let times = |price: Option<u64>, factor: Option<u64>| Some(scale(price?, factor?, MILLION));
+        self.prices = PriceOverride {
+            cached_input: set.cached_input.or(times(set.input, rules.cached_input)),
+            cache_write: set.cache_write.or(times(set.input, rules.cache_write)),
+            cache_write_1h: set.cache_write_1h.or(times(set.input, rules.cache_write_1h)),
+            batch_input: set.batch_input.or(times(set.input, rules.batch_input)),
+            batch_output: set.batch_output.or(times(set.output, rules.batch_output)),
+            // Only a model that is paid for its output can search the web.
+            per_search: set.per_search.or(rules.per_search.filter(|_| set.output > Some(0))),
+            ..set
+        };
     }
 
     fn apply(&mut self, set: &PriceOverride) {
@@ -197,6 +218,30 @@ pub(crate) mod tests {
             let PriceOverride { input, cached_input, output, .. } = spec("gpt-4o-2024-08-06", overrides).prices;
             assert_eq!([input, cached_input, output], expected.map(Some));
         }
+    }
+
+    #[test]
+    fn a_new_model_has_the_rules_of_its_family_or_its_provider() {
+        use crate::ProviderKind::{Anthropic, AzureOpenAi, Gemini, OpenAi, OpenAiCompatible};
+        const NEVER: u64 = u64::MAX;
+        for (kind, name, expected) in [
+            (OpenAi, "gpt-9-sol", (Some(10), Some(50), Some(10_000), 2_000_000, 272_000)),
+            (AzureOpenAi, "production", (None, Some(50), Some(14_000), 2_000_000, 272_000)),
+            (AzureOpenAi, "my-gpt-4o", (None, Some(50), Some(14_000), 2_000_000, NEVER)),
+            (Anthropic, "claude-opus-9", (Some(10), Some(50), Some(10_000), 2_000_000, NEVER)),
+            (Gemini, "gemini-9-pro-preview", (Some(10), Some(50), None, 1_800_000, 200_000)),
+            (OpenAiCompatible, "openai/gpt-9", (Some(10), Some(50), Some(10_000), 2_000_000, 272_000)),
+            (OpenAiCompatible, "grok-9", (Some(25), None, None, MILLION, 200_000)),
+            (OpenAiCompatible, "openai/gpt-oss-900b", (None, None, None, MILLION, NEVER)),
+            (OpenAiCompatible, "llama", (None, None, None, MILLION, NEVER)),
+        ] {
+            let set = PriceOverride { input: Some(100), output: Some(200), ..Default::default() };
+            let provider = Provider { kind, prices: [(name.to_owned(), set)].into(), ..provider(&[]) };
+            let ModelSpec { prices, factors, .. } = provider.spec(&Model { name: name.to_owned(), ..Model::default() });
+            let rules = (prices.cached_input, prices.batch_input, prices.per_search, factors.fast, factors.long_above);
+            assert_eq!(rules, expected, "{name}");
+        }
+        assert_eq!(spec("gpt-9", json!({})).prices, PriceOverride::default());
     }
 
     #[test]

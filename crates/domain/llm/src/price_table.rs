@@ -1,7 +1,10 @@
 //! The built-in price table, `prices.txt`, and the rules that match a model name to a row.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
+
+use tollgate_limiter::Pattern;
 
 use crate::ProviderKind::{self, Anthropic, AzureOpenAi, DeepSeek, Gemini, OpenAi, OpenAiCompatible};
 use crate::images::ImagePricing;
@@ -12,16 +15,28 @@ use crate::{ModelSpec, PriceOverride};
 pub const PRICES_DATE: &str = "2027-01-05";
 
 type Row = (&'static str, &'static ModelSpec);
-type Section = (ProviderKind, BTreeMap<&'static str, ModelSpec>);
+
+/// The rows of one kind of provider.
+struct Section {
+    kind: ProviderKind,
+    rows: BTreeMap<&'static str, ModelSpec>,
+    /// The rules for models without a row, with the length of their pattern.
+    families: Vec<(Pattern, usize, ModelSpec)>,
+}
 
 static TABLE: LazyLock<Vec<Section>> = LazyLock::new(|| parse(include_str!("prices.txt")));
 
 /// Iterates over the built-in table. Azure OpenAI has rows only for models that differ from OpenAI's.
 pub fn built_in_prices() -> impl Iterator<Item = (ProviderKind, &'static str, PriceOverride)> {
-    TABLE.iter().flat_map(|(kind, rows)| rows.iter().map(|(name, spec)| (*kind, *name, spec.prices)))
+    TABLE.iter().flat_map(|Section { kind, rows, .. }| rows.iter().map(|(name, spec)| (*kind, *name, spec.prices)))
 }
 
 impl ProviderKind {
+    /// Returns whether a model has built-in prices at this kind of provider.
+    pub fn has_built_in(self, model: &str) -> bool {
+        row(self, model).is_some()
+    }
+
     /// Returns whether the built-in table, or the name of its family, attributes a model to this kind of provider.
     pub fn sells(self, model: &str) -> bool {
         let is_of_family = match self {
@@ -60,6 +75,15 @@ pub(crate) fn row(kind: ProviderKind, model: &str) -> Option<Row> {
     })
 }
 
+/// Finds the rules for a model without a row: those of its family, or else of its provider.
+pub(crate) fn family(kind: ProviderKind, model: &str) -> Option<&'static ModelSpec> {
+    let all = TABLE.iter().flat_map(|section| section.families.iter().map(|family| (section.kind == kind, family)));
+    let matching = all.filter(|(is_own, (pattern, length, _))| (*is_own || *length > 1) && pattern.matches(model));
+
+    // Azure's rows are for Azure only, so the first section wins a tie among the others.
+    matching.min_by_key(|(is_own, (_, length, _))| Reverse((*length, *is_own))).map(|(_, (.., spec))| spec)
+}
+
 /// Finds the row for a name of the form `[PROFILE.]VENDOR.MODEL[-v1:0]`, and whether Bedrock adds its regional tenth.
 pub(crate) fn bedrock_row(model: &str) -> Option<(Row, bool)> {
     let is_profile = |(profile, _): &(&str, &str)| ["apac", "au", "eu", "global", "in", "jp", "us"].contains(profile);
@@ -80,7 +104,7 @@ pub(crate) fn bedrock_row(model: &str) -> Option<(Row, bool)> {
 
 fn own_row(kind: ProviderKind, model: &str) -> Option<Row> {
     let model = model.strip_prefix("models/").filter(|_| kind == Gemini).unwrap_or(model);
-    let exact = |kind, name: &str| TABLE.iter().find(|section| section.0 == kind)?.1.get_key_value(name);
+    let exact = |kind, name: &str| TABLE.iter().find(|section| section.kind == kind)?.rows.get_key_value(name);
     let find = |name| exact(kind, name).or_else(|| if kind == AzureOpenAi { exact(OpenAi, name) } else { None });
     find(model).or_else(|| find(base_name(model))).map(|(name, spec)| (*name, spec))
 }
@@ -111,15 +135,20 @@ fn parse(text: &'static str) -> Vec<Section> {
             "[deepseek]" => DeepSeek,
             "[openai_compatible]" => OpenAiCompatible,
             _ => {
-                let (_, rows) = sections.last_mut().expect("prices.txt starts with a section");
+                let Section { rows, families, .. } = sections.last_mut().expect("prices.txt starts with a section");
                 let spec = with_cells(ModelSpec { image_pricing: ImagePricing::of(name), ..defaults }, cells);
-                assert!(rows.insert(name, spec).is_none(), "prices.txt repeats {name}");
+                if name.contains('*') {
+                    families.push((Pattern::new(name), name.len(), spec));
+                } else {
+                    let spec = ModelSpec { built_in_name: Some(name), ..spec };
+                    assert!(rows.insert(name, spec).is_none(), "prices.txt repeats {name}");
+                }
                 continue;
             }
         };
         let caches_on_request = kind == Anthropic;
         defaults = with_cells(ModelSpec { caches_on_request, has_list_prices: true, ..ModelSpec::default() }, cells);
-        sections.push((kind, BTreeMap::new()));
+        sections.push(Section { kind, rows: BTreeMap::new(), families: Vec::new() });
     }
     sections
 }

@@ -4,6 +4,7 @@ use jiff::Timestamp;
 use tollgate_limiter::BucketStatus;
 
 use crate::WireForm;
+use crate::allowance::period_header;
 
 /// A unit, and its headers for capacity, remainder and reset.
 type Names = (&'static str, [&'static str; 3]);
@@ -47,7 +48,10 @@ pub fn rate_headers<'a>(
                 let reset = reset(form, own.reset_after_ns.max(0).saturating_add(999_999) / 1_000_000, now_ms);
                 headers.extend(names.into_iter().zip([own.limit.to_string(), own.remaining.to_string(), reset]));
             }
-            None => headers.extend(names.into_iter().filter_map(|name| Some((name, provider(name)?.to_owned())))),
+            None => {
+                let names = names.into_iter().chain(period_header(unit));
+                headers.extend(names.filter_map(|name| Some((name, provider(name)?.to_owned()))));
+            }
         }
     }
     headers

@@ -78,7 +78,7 @@ pub use metrics::Metrics;
 pub use modes::{ModeBounds, Modes};
 pub use outbound_proxy::proxy_credentials;
 pub use penalty::Penalty;
-pub use prices::document_from_price;
+pub use prices::{document_from_price, documents_from_prices};
 pub use provenance::{Lines, Provenance};
 pub use providers::{
     ConfiguredCatalog, ConfiguredProvider, check_route_models, document_from_provider, document_from_route,

@@ -1,7 +1,9 @@
 //! Validates price overrides, and converts them between dollars and microdollars.
 
+use std::collections::BTreeMap;
+
 use tollgate_api::{FieldError, PriceDocument};
-use tollgate_llm::PriceOverride;
+use tollgate_llm::{PriceOverride, Provider, ProviderKind};
 
 use super::checks::in_range;
 
@@ -14,7 +16,7 @@ const MAX_TOKENS: u64 = 1_000_000_000;
 
 pub(super) fn price_from_document(document: &PriceDocument) -> Result<PriceOverride, FieldError> {
     if *document == PriceDocument::default() {
-        return Err(FieldError::new("", "must set a price or a token limit, such as `input` and `output`"));
+        return Err(FieldError::new("", "must set `like`, a price or a token limit, such as `input` and `output`"));
     }
     let price = |field: &str, dollars: Option<f64>| match micros(field, dollars)? {
         // Rounding must not make a model free.
@@ -46,9 +48,34 @@ pub(super) fn price_from_document(document: &PriceDocument) -> Result<PriceOverr
     })
 }
 
+/// Returns the built-in model that each entry names in `like`.
+pub(super) fn like_from_documents(
+    kind: ProviderKind,
+    documents: &BTreeMap<String, PriceDocument>,
+) -> Result<BTreeMap<String, String>, FieldError> {
+    let named = documents.iter().filter_map(|(model, document)| Some((model.clone(), document.like.clone()?)));
+    let like: BTreeMap<_, _> = named.collect();
+    match like.iter().find(|(_, like)| !kind.has_built_in(like)) {
+        Some((model, _)) => {
+            let problem = "must be a model with a built-in price at this provider; see `tollgate prices list`";
+            Err(FieldError::new(format!("prices.{model}.like"), problem))
+        }
+        None => Ok(like),
+    }
+}
+
+/// Converts a provider's `prices` to their documents.
+pub fn documents_from_prices(provider: &Provider) -> BTreeMap<String, PriceDocument> {
+    let document = |(model, price): (&String, _)| {
+        (model.clone(), PriceDocument { like: provider.like.get(model).cloned(), ..document_from_price(price) })
+    };
+    provider.prices.iter().map(document).collect()
+}
+
 /// Converts a model's prices to their document.
 pub fn document_from_price(price: &PriceOverride) -> PriceDocument {
     PriceDocument {
+        like: None,
         input: price.input.map(dollars),
         output: price.output.map(dollars),
         cache_read: price.cached_input.map(dollars),

@@ -15,7 +15,7 @@ use tollgate_text::{HIDDEN, is_secret_header};
 
 use super::checks::in_range;
 use super::outbound_proxy::{proxy_credentials, proxy_from_url};
-use super::prices::{document_from_price, dollars, micros, price_from_document};
+use super::prices::{documents_from_prices, dollars, like_from_documents, micros, price_from_document};
 
 /// Default timeout of a provider call.
 const DEFAULT_TIMEOUT_MS: u64 = 600_000;
@@ -108,6 +108,7 @@ pub fn provider_from_document(document: &ProviderDocument) -> Result<(String, Pr
         stream_usage: document.stream_usage,
         idle_timeout: document.idle_timeout_ms.map(Duration::from_millis),
         sealed_headers: BTreeMap::new(),
+        like: like_from_documents(kind, &document.prices)?,
     };
     provider.limits(&id).map_err(|error| FieldError::new("limits", error.problem))?;
     Ok((id, provider))
@@ -198,7 +199,7 @@ pub fn document_from_provider(id: &str, provider: &Provider) -> ProviderDocument
         headers: shown_headers(provider),
         private: provider.is_private,
         config: serde_json::from_str(&provider.config).ok(),
-        prices: provider.prices.iter().map(|(model, price)| (model.clone(), document_from_price(price))).collect(),
+        prices: documents_from_prices(provider),
         other_models: provider.other_models,
         proxy: provider.proxy.as_ref().map(|proxy| Secret::new(&proxy.url)),
         stream_usage: provider.stream_usage,

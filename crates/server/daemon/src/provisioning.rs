@@ -98,13 +98,13 @@ fn follow(
         let is_joining = joined_as.is_some() && joined_as != recorded_as;
         let age = age.filter(|_| !is_joining);
 
-        let ids: Vec<_> = wanted.providers.iter().map(|provider| provider.id.clone()).collect();
         let fingerprint = |text: &[u8]| api_service.node().token_key().fingerprint(text);
         let Some((mut steps, mut configured)) = plan(wanted, age, me, &api_service.node().catalog(), fingerprint)
         else {
-            return tracing::warn!(
+            tracing::warn!(
                 "the configuration file is older than one that the cluster has applied, so its providers and routes are ignored: update or touch it, or start with --force"
             );
+            return update_all_limits(api_service.node()).await;
         };
         configured.extend(joined_as.map(|instance| (INSTANCE.to_owned(), instance)));
         if is_joining {
@@ -129,23 +129,30 @@ fn follow(
                 Err(error) => tracing::error!(%error, "failed to record applied providers and routes"),
             }
         }
-        for id in ids {
-            while matches!(update_policy(api_service.node(), &id).await, Err(ChangeError::Unavailable(_))) {
-                tokio::time::sleep(LONGEST_PAUSE).await;
-            }
-        }
+        update_all_limits(api_service.node()).await;
     })))
 }
 
-/// Derives a provider's limits again if they have an earlier default for `on_unavailable`, which a file cannot set.
-async fn update_policy(node: &Node, id: &str) -> Result<(), ChangeError> {
+/// Gives every provider the limits that this version derives, once the whole cluster can read them.
+async fn update_all_limits(node: &Node) {
     while !node.is_finalized() {
         tokio::time::sleep(PAUSE).await;
     }
+    for id in node.catalog().providers().keys() {
+        while matches!(update_limits(node, id).await, Err(ChangeError::Unavailable(_))) {
+            tokio::time::sleep(LONGEST_PAUSE).await;
+        }
+    }
+}
+
+/// Derives a provider's limits again if they have an earlier default for the algorithm or for `on_unavailable`.
+async fn update_limits(node: &Node, id: &str) -> Result<(), ChangeError> {
     let Some(provider) = node.catalog().provider(id).cloned() else { return Ok(()) };
     let (limits, stored) = (provider.limits(id).unwrap_or_default(), node.limits());
     let is_outdated = |limit: &Limit| {
-        stored.get(limit.name.as_str()).is_some_and(|(_, stored)| stored.on_unavailable != limit.on_unavailable)
+        let differs =
+            |stored: &Limit| (stored.algorithm, stored.on_unavailable) != (limit.algorithm, limit.on_unavailable);
+        stored.get(limit.name.as_str()).is_none_or(|(_, stored)| differs(stored))
     };
     if !limits.iter().any(is_outdated) {
         return Ok(());

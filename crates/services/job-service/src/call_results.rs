@@ -108,6 +108,7 @@ impl Attempt<'_> {
             CallError::Denied(verdict) | CallError::OverBudget(verdict, _) => {
                 waiting(verdict.wait(), WaitCause::Limit, &denial(verdict, error.advice()))
             }
+            CallError::KeptForLiveCalls(_, wait) => waiting(*wait, WaitCause::Limit, &reason),
             CallError::Paused(provider, left) | CallError::Open(provider, left) => {
                 let reason = match last_error_of(provider) {
                     Some(words) => format!("{reason}; last error: {words}"),

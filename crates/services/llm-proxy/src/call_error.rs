@@ -63,6 +63,9 @@ pub enum CallError {
     /// A batch message must wait until earlier ones have refunded their worst cases to this budget.
     #[error("running calls hold half of what is unspent in the budget `{0}`, and the rest is kept for live calls")]
     NoBatchRoom(String),
+    /// A batch message must wait this long, because it would leave too little of this provider's limit.
+    #[error("waiting for the limit `{0}`, of which up to a quarter is kept for live calls")]
+    KeptForLiveCalls(String, Duration),
     /// A provider failed with this error, and another could not take over for this reason.
     #[error("{0}; no failover: {1}")]
     NoFailover(Box<CallError>, String),
@@ -96,7 +99,7 @@ pub enum CallError {
     /// The node is shutting down.
     #[error("the node is shutting down; retry on another node")]
     Stopping,
-    /// The provider's `Retry-After` delay has not elapsed.
+    /// The provider's `Retry-After` delay has not elapsed, or it has reported too little left for the model.
     #[error("the provider `{0}` is rate limiting requests; retry in {seconds} s", seconds = .1.as_secs() + 1)]
     Paused(String, Duration),
     /// The provider's circuit breaker is open.
@@ -127,6 +130,7 @@ impl CallError {
                 422
             }
             Self::Denied(_) | Self::OverBudget(..) | Self::OverMaxCost | Self::NoBatchRoom(_) | Self::Paused(..) => 429,
+            Self::KeptForLiveCalls(..) => 429,
             Self::KeyRefused(..) | Self::Unreachable(..) | Self::Garbled(..) | Self::Redirected(_) => 502,
             Self::NotDecided(_) | Self::Open(..) | Self::Mode | Self::Stopping | Self::NeedsReconfiguration(_) => 503,
             Self::Timeout(_) => 504,
@@ -160,7 +164,7 @@ impl CallError {
     /// Time until a limit or a skipped provider admits the call, or `None` for other errors.
     pub fn retry_after(&self) -> Option<Duration> {
         match self {
-            Self::Paused(_, left) | Self::Open(_, left) => Some(*left),
+            Self::Paused(_, left) | Self::Open(_, left) | Self::KeptForLiveCalls(_, left) => Some(*left),
             Self::NoFailover(error, _) => error.retry_after(),
             _ => self.verdict().map(Verdict::wait),
         }

@@ -18,6 +18,7 @@ use crate::ledger::Ledger;
 use crate::measurements::Measurements;
 use crate::model_lists::ModelLists;
 use crate::options::ProxyOptions;
+use crate::pending_units::PendingUnits;
 use crate::provider_client;
 use crate::recent::Recent;
 use crate::redaction::CallKey;
@@ -51,6 +52,7 @@ pub(crate) struct Caller {
     /// The failures of fallback providers that are in the log.
     pub(crate) logged_fallbacks: Recent,
     pub(crate) measurements: Measurements,
+    pub(crate) pending_units: PendingUnits,
     /// The slots for calls that no client waits for.
     pub(crate) detached: Arc<Semaphore>,
     /// Cloned by each call until it ends.
@@ -88,6 +90,7 @@ impl Caller {
             rejected_fields: Recent::new(MEMORY),
             logged_fallbacks: Recent::new(MEMORY),
             measurements: Measurements::default(),
+            pending_units: PendingUnits::default(),
             detached: Arc::new(Semaphore::new(MAX_DETACHED)),
             in_flight: Arc::default(),
             last_errors: LastErrors::default(),

@@ -1,5 +1,8 @@
 //! Adjusts provider limits to the rate limit headers in responses. If other applications share the provider account,
 //! fewer units remain than the cluster has counted.
+//!
+//! The headers describe one model. They change the cluster's limits only if the provider has no other, and otherwise go
+//! to the [`Remainders`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,10 +11,11 @@ use std::time::Duration;
 use http::HeaderMap;
 use parking_lot::Mutex;
 use tokio::time::Instant;
-use tollgate_limiter::{Algorithm, Limit, LimitName};
-use tollgate_llm::{Allowance, Candidate, Provider, allowances};
+use tollgate_limiter::{Limit, LimitName};
+use tollgate_llm::{Allowance, Candidate, Provider, Remainder, allowances};
 use tollgate_node::{Author, Node, acting_for};
 
+use crate::remainders::Remainders;
 use crate::reserved::Reserved;
 
 /// Maximum call duration. Older calls can produce no more responses.
@@ -26,6 +30,7 @@ pub(crate) struct Feedback {
     node: Arc<Node>,
     /// The latest response per limit name and per provider ID.
     heeded: Arc<Mutex<BTreeMap<String, Heeded>>>,
+    pub(crate) remainders: Arc<Remainders>,
 }
 
 /// The latest response with rate limit headers for one limit or provider.
@@ -47,24 +52,36 @@ pub(crate) struct Lowered {
 
 impl Feedback {
     pub(crate) fn new(node: Arc<Node>) -> Self {
-        Self { node, heeded: Arc::default() }
+        Self { node, heeded: Arc::default(), remainders: Arc::default() }
     }
 
     /// Applies a response's rate limit headers. They are applied again after settlement, which refunds units.
     pub(crate) fn heed(&self, candidate: &Candidate, headers: &HeaderMap, reserved: &mut Reserved, sent: Instant) {
         let headers: Vec<_> = headers.iter().map(|(name, value)| (name.as_str(), value)).collect();
-        let told: Vec<Allowance> =
-            allowances(|name| headers.iter().find(|(other, _)| *other == name)?.1.to_str().ok()).collect();
+        let told = allowances(|name| headers.iter().find(|(other, _)| *other == name)?.1.to_str().ok());
+        let told: Vec<Allowance> = told.filter_map(|told| candidate.provider.interpret(told)).collect();
         if told.is_empty() {
             return;
         }
         self.resize(candidate, &told, sent);
-        for allowance in told {
-            let Ok(name) = LimitName::of_provider(&candidate.id, allowance.limit) else { continue };
+
+        let name_of = |limit: &str| LimitName::of_provider(&candidate.id, limit).ok();
+        if !candidate.provider.has_one_model() {
+            let remainder = |told: &Allowance| {
+                let configured = name_of(told.limit).and_then(|name| reserved.left_of(&name));
+                let configured = configured.map_or(0, |(limit, _)| limit.algorithm.capacity());
+                Some((told.unit, Remainder::new(told, configured)?))
+            };
+            return self.remainders.record(candidate, told.iter().filter_map(remainder).collect(), sent);
+        }
+
+        let limits_like = |told| candidate.provider.limits_like(told).map(move |limit| (told, limit));
+        for (allowance, limit) in told.iter().flat_map(limits_like) {
+            let Some(name) = name_of(&limit) else { continue };
             let Some((limit, left)) = reserved.left_of(&name) else { continue };
 
-            // A smaller reported capacity is either per model, or the cluster's limit is about to shrink to it. Units
-            // removed before the resize would be missing from the smaller bucket.
+            // A smaller reported capacity means that the cluster's limit is about to shrink to it. Units removed
+            // before the resize would be missing from the smaller bucket.
             let is_smaller = allowance.whole.is_some_and(|whole| whole < limit.algorithm.capacity());
             let is_less = !is_smaller && allowance.remaining < left;
             if self.is_newest(name.as_str(), sent, is_less) && is_less {
@@ -90,9 +107,11 @@ impl Feedback {
         let catalog = self.node.catalog();
         let is_it = |provider: &&Provider| (&provider.base_url, &provider.models) == (&asked.base_url, &asked.models);
         let Some(before) = catalog.provider(id).filter(is_it) else { return };
-        let after = told.iter().fold(None, |after: Option<Provider>, allowance| {
+        // A node of an earlier version cannot read the limit of a shorter period.
+        let told = told.iter().filter(|told| told.seconds() == 60 || self.node.is_finalized());
+        let after = told.fold(None, |after: Option<Provider>, allowance| {
             let provider = after.as_ref().unwrap_or(before);
-            allowance.whole.and_then(|whole| provider.with_told_limit(allowance.limit, whole)).or(after)
+            provider.with_told_limit(allowance).or(after)
         });
         let resized = after.and_then(|after| Some((after.limits(id).ok()?, after)));
         let is_newest = self.is_newest(id, sent, resized.is_some());
@@ -142,12 +161,8 @@ impl Feedback {
 impl Lowered {
     /// The reported remaining units, plus the refill since the call was sent.
     fn remaining_now(&self) -> u64 {
-        let back = match self.limit.algorithm {
-            Algorithm::TokenBucket(pace) => {
-                self.sent.elapsed().as_nanos() as f64 * pace.rate() as f64 / pace.per_ns() as f64
-            }
-            _ => 0.0,
-        };
+        let algorithm = &self.limit.algorithm;
+        let back = self.sent.elapsed().as_nanos() as f64 * algorithm.capacity() as f64 / algorithm.window_ns() as f64;
         self.remaining.saturating_add(back as u64)
     }
 }

@@ -75,7 +75,9 @@ impl Caller {
                 budgets = Some(reserved.accounted(Arc::clone(&self.ledger), spend_labels(plan, candidate)));
             }
         }
-        Ok((budgets, self.reserve_rates(plan, prepared, (request, plan.alias(candidate)), estimate, terms).await?))
+        let turn = self.provider_turn((plan, candidate, prepared), &request, estimate, terms).await?;
+        let rates = self.reserve_rates(plan, prepared, (request, plan.alias(candidate)), estimate, terms).await?;
+        Ok((budgets, turn.confirm(rates)?))
     }
 
     /// Takes over the units of a verdict that admitted one request of `amount`.
@@ -109,7 +111,7 @@ impl Caller {
         // Once a model has history, its reported usage is more accurate and cheaper than a tokenizer.
         if !is_known
             && provider.kind.is_openai()
-            && let Some(input) = count_tokens(&model.name, body).await
+            && let Some(input) = count_tokens(&model.name, &prepared.spec, body).await
         {
             estimate.input = input;
         }

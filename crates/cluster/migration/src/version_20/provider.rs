@@ -103,6 +103,7 @@ impl Frozen for Provider {
             stream_usage,
             idle_timeout,
             sealed_headers: BTreeMap::new(),
+            like: BTreeMap::new(),
         })
     }
 }

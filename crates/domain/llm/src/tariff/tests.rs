@@ -50,7 +50,7 @@ fn a_call_is_priced_free_or_unpriced() {
         ("own", json!({"input": 0}), ChatCompletions, "{}", None),
         ("own", json!({"output": 1, "per_request": 7}), ChatCompletions, "{}", None),
         ("own", json!({"per_request": 7}), ChatCompletions, "{}", Some(7)),
-        ("own", json!({"input": MILLION, "output": 0}), ChatCompletions, "{}", Some(425)),
+        ("own", json!({"input": MILLION, "output": 0}), ChatCompletions, "{}", Some(475)),
         ("own", json!({"input": 1}), Embeddings, "{}", Some(1)),
         ("own", json!({}), Moderations, "{}", Some(0)),
         ("own", json!({"per_search": 2_000}), Rerank, r#"{"documents":["a"]}"#, Some(2_000)),

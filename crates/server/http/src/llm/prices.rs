@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::extract::State;
 use tollgate_api::{BuiltInPrice, PriceList, ProviderPrice};
 use tollgate_api_service::ApiService;
-use tollgate_config::{document_from_price, document_kind};
+use tollgate_config::{document_from_price, document_kind, documents_from_prices};
 use tollgate_llm::{PRICES_DATE, PriceOverride, Provider, built_in_prices};
 
 /// Lists the built-in model prices and the providers' overrides.
@@ -24,15 +24,17 @@ pub(crate) async fn list(State(api_service): State<Arc<ApiService>>) -> axum::Js
 }
 
 fn overrides(id: &str, provider: &Provider) -> Vec<ProviderPrice> {
-    let entry = |source: &str, model: &str, prices: &PriceOverride| ProviderPrice {
+    let entry = |source: &str, model: &str, prices| ProviderPrice {
         provider: id.to_owned(),
         model: model.to_owned(),
         source: source.to_owned(),
-        prices: document_from_price(prices),
+        prices,
     };
     let of_models = provider.models.iter().filter_map(|(name, model)| {
         let prices = PriceOverride { context_window: model.context_window, ..model.prices?.to_override() };
-        Some(entry("models", name, &prices))
+        Some(entry("models", name, document_from_price(&prices)))
     });
-    of_models.chain(provider.prices.iter().map(|(model, prices)| entry("prices", model, prices))).collect()
+    of_models
+        .chain(documents_from_prices(provider).into_iter().map(|(model, prices)| entry("prices", &model, prices)))
+        .collect()
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tollgate_limiter::Limit;
+use tollgate_limiter::{Algorithm, Limit, Pace};
 use tollgate_llm::{CacheScope, Catalog, Configured, Provider, Route};
 use tollgate_metadata::change::ChangeError;
 use tollgate_metadata::provider_change::{ProviderChange, ProviderUpdate};
@@ -37,8 +37,20 @@ impl Providers<'_> {
         self,
         id: String,
         (before, after): (Option<Provider>, Provider),
-        limits: Vec<Limit>,
+        mut limits: Vec<Limit>,
     ) -> Result<(), ChangeError> {
+        if !self.node.is_finalized() {
+            let stored = self.node.limits();
+            for limit in &mut limits {
+                // Until the upgrade is finished, a token bucket that became a window would lose its usage.
+                if let Algorithm::SlidingWindow(quota) = limit.algorithm
+                    && stored.get(limit.name.as_str()).is_some_and(|(_, stored)| stored.algorithm.pace().is_some())
+                    && let Ok(pace) = Pace::new(quota.units(), quota.window_ns(), quota.units())
+                {
+                    limit.algorithm = Algorithm::TokenBucket(pace);
+                }
+            }
+        }
         let update = Box::new(ProviderUpdate { before, after });
         self.node.providers().change_provider(ProviderChange::Put(id, update, limits)).await.map(drop)
     }
