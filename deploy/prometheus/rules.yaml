@@ -96,13 +96,13 @@ groups:
 
       # Circuit breakers and Redis.
 
-      # The first alert fires while any breaker is open, for up to a day after the last trip. The second fires at more
-      # than three trips per minute.
+      # The first alert fires while any breaker is open, for up to an hour after the last trip. The second fires at
+      # more than three trips per minute.
       - alert: TollgateCircuitOpen
         expr: >-
           job:tollgate_breaker_trips:increase1m > 0
           or max by (job) (tollgate_breaker_state) > 0
-          and sum by (job) (increase(tollgate_breaker_trips_total[1d])) > 0
+          and sum by (job) (increase(tollgate_breaker_trips_total[1h])) > 0
         keep_firing_for: 1m
         labels: {severity: error, rule: circuit_open, signal: circuit_trips}
         annotations:

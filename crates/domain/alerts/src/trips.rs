@@ -11,7 +11,7 @@ const MINUTE_MS: i64 = 60_000;
 const LAG_MS: i64 = 10_000;
 
 /// A breaker closes only after a probe. If no call comes for this long, its endpoint is no longer in use.
-const ABANDONED_AFTER_MS: i64 = 24 * 60 * MINUTE_MS;
+const ABANDONED_AFTER_MS: i64 = 60 * MINUTE_MS;
 
 /// The opening of a circuit breaker.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]

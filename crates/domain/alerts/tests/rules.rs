@@ -174,7 +174,7 @@ fn incident(trips_s: &[i64], closed_s: i64) -> String {
 }
 
 #[test]
-fn an_open_breaker_is_one_incident_until_it_closes_or_has_no_call_for_a_day() {
+fn an_open_breaker_is_one_incident_until_it_closes_or_has_no_call_for_an_hour() {
     assert_eq!(incident(&[0, 60, 190, 450], 950), "0 Fired, 1010 Resolved");
-    assert_eq!(incident(&[0], i64::MAX), "0 Fired, 86520 Resolved");
+    assert_eq!(incident(&[0], i64::MAX), "0 Fired, 3720 Resolved");
 }

@@ -100,7 +100,7 @@ impl BudgetHolds {
 
     /// Reports that a budget has denied a call that `needed` this many units, and that no refund would change that.
     pub fn report_denial(&self, request: &Request<'_>, Matched { bucket, limit, .. }: &Matched, needed: u64) {
-        let labels = labels_of(bucket.limit, limit, &self.region, request.prefix, |name| request.label(name));
+        let labels = labels_of(bucket.limit, limit, &self.region, request.prefix, request.labels_for(limit));
         let mut denials = self.denials.lock();
         if denials.len() < MAX_DENIALS {
             denials.insert(labels, needed);

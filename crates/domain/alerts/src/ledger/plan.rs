@@ -10,6 +10,9 @@ use crate::{Policy, QuotaWarning, Rule, Severity, Signal, Subject};
 /// Minimum delay before a receiver is notified of additional alerts of the same rule, in milliseconds.
 pub(super) const GROUP_INTERVAL_MS: i64 = 5 * 60_000;
 
+/// How long the budget alerts that were only counted are still named, in milliseconds.
+const NAMED_WITHIN_MS: i64 = 30 * 60_000;
+
 /// Interval between reminders for alerts that are still firing, in milliseconds.
 pub(super) const REPEAT_INTERVAL_MS: i64 = 4 * 60 * 60_000;
 
@@ -118,8 +121,9 @@ impl Ledger {
         let last_named = told.alerts.named.iter().map(|named| (named.since_ms, &named.labels)).max();
         move |(subject, standing, severity)| {
             let is_budget = matches!(standing.signal, Signal::BudgetUsed | Signal::BudgetExhausted);
+            let is_recent = told.at_ms.saturating_sub(standing.since_ms) < NAMED_WITHIN_MS;
             standing.since_ms > told.at_ms
-                || is_budget && Some((standing.since_ms, &subject.labels)) > last_named
+                || is_budget && is_recent && Some((standing.since_ms, &subject.labels)) > last_named
                 || hidden.is_hidden(subject, *severity)
         }
     }
