@@ -192,5 +192,5 @@ fn the_format_of_the_itemized_rules_is_stable() {
         Change::Report(vec![Report { message: batch(1).message(1), lease, result }]),
     ]);
     let current = record(changes, &[Query::Batch(batch(1))]);
-    std::fs::write("tests/fixtures/jobs-itemized.bin", encode(&current)).unwrap();
+    assert_recorded(include_bytes!("../fixtures/jobs-itemized.bin"), &current);
 }
