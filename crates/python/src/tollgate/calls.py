@@ -1134,6 +1134,7 @@ def reconcile_bucket(
     region: Optional[str] = None,
     labels: Optional[Mapping[str, Union[str, int, bool]]] = None,
     dry_run: Optional[bool] = None,
+    free_lost: Optional[bool] = None,
 ) -> Call[ReconcileAnswer]:
     """Reconciles a budget's bucket with the spend ledger.
 
@@ -1144,13 +1145,15 @@ def reconcile_bucket(
             node
         labels: Label values by name.
         dry_run: Report the difference, and change nothing.
+        free_lost: Also free the worst cases of calls that a crash has interrupted, although the provider
+            may bill them.
     """
     return Call(
         "POST",
         path("/v1/buckets/{}/reconcile", limit),
         ReconcileAnswer,
         query=present({"prefix": prefix, "region": region, **(labels or {})}),
-        body=present({"dry_run": dry_run}),
+        body=present({"dry_run": dry_run, "free_lost": free_lost}),
         takes_ms=30_000,
     )
 
@@ -1764,7 +1767,7 @@ def rotate_key(name: str, *, models: Optional[Sequence[str]] = None, ttl_ms: Opt
 
 
 def revoke_key(name: str) -> Call[KeyRevocation]:
-    """Revokes an LLM key and deletes its limits.
+    """Revokes an LLM key, cancels its batches and deletes its limits.
 
     Args:
         name: Name of the key
@@ -1799,7 +1802,7 @@ def spend(
     Args:
         by: Comma-separated dimensions: `team` (default), `key`, `user`, `model`, `provider`, `prefix`,
             `day`
-        since: First day: a date, a month, an RFC 3339 time, a duration such as `7d`, `today`,
+        since: First day: a date, a month, midnight as an RFC 3339 time, a duration such as `7d`, `today`,
             `yesterday`, `week` or `month`. Defaults to the start of the month of `until`
         until: Last day, inclusive, in the same forms. Defaults to today
         team: Count only this team
@@ -1849,7 +1852,7 @@ def export_spend(
     Args:
         by: Comma-separated dimensions: `team` (default), `key`, `user`, `model`, `provider`, `prefix`,
             `day`
-        since: First day: a date, a month, an RFC 3339 time, a duration such as `7d`, `today`,
+        since: First day: a date, a month, midnight as an RFC 3339 time, a duration such as `7d`, `today`,
             `yesterday`, `week` or `month`. Defaults to the start of the month of `until`
         until: Last day, inclusive, in the same forms. Defaults to today
         team: Count only this team

@@ -537,7 +537,7 @@ class BatchAnswer:
     status: str
     #: Number of messages that succeeded.
     succeeded: int
-    #: Total cost at the providers' prices, in millionths of a dollar.
+    #: The cost of all attempts at the providers' prices, in millionths of a dollar.
     cost_micros: Optional[int] = None
     #: Time when the batch finished (RFC 3339, UTC), or `null` until then.
     ended_at: Optional[str] = None
@@ -573,6 +573,8 @@ class BatchAnswer:
     #: Why messages are waiting, such as a limit or a provider's error.
     waiting_reason: Optional[str] = None
     webhook: Optional[WebhookState] = None
+    #: The part of `cost_micros` for which a provider has reported no usage, as after a timeout or a crash.
+    estimated_cost_micros: Optional[int] = None
 
 
 @dataclass(frozen=True)
@@ -607,6 +609,8 @@ class BatchEstimate:
     #: Each can take a day. It is `null` for a queue without `batch_api`, and if a message does not fit in those
     #: bounds.
     batch_api_rounds: Optional[int] = None
+    #: Why messages would not run, such as a maximum cost or a budget that cannot pay for one.
+    warnings: Optional[list[str]] = None
 
 
 @dataclass(frozen=True)
@@ -652,7 +656,7 @@ class BatchProgress:
     succeeded: int
     #: Messages finished per second, as a moving average.
     rate: float
-    #: Total cost at the providers' prices, in millionths of a dollar.
+    #: The cost of all attempts at the providers' prices, in millionths of a dollar.
     cost_micros: Optional[int] = None
     #: Time when the batch finished (RFC 3339, UTC), or `null` until then.
     ended_at: Optional[str] = None
@@ -690,6 +694,8 @@ class BatchProgress:
     #: Why messages are waiting, such as a limit or a provider's error.
     waiting_reason: Optional[str] = None
     webhook: Optional[WebhookState] = None
+    #: The part of `cost_micros` for which a provider has reported no usage, as after a timeout or a crash.
+    estimated_cost_micros: Optional[int] = None
 
 
 @dataclass(frozen=True)
@@ -776,6 +782,8 @@ class BucketAnswer:
     credits: Optional[int] = None
     #: Units that count against the capacity. In a window they can exceed it, as after a downgrade.
     used: Optional[int] = None
+    #: The part of `used` that LLM calls have only reserved. Only a read of a single budget has it.
+    reserved: Optional[int] = None
 
 
 @dataclass(frozen=True)
@@ -1397,12 +1405,16 @@ class KeyLimit:
     remaining_usd: Optional[str] = None
     #: When the full capacity is available again (RFC 3339). It can be `null` while nothing is spent.
     resets_at: Optional[str] = None
-    #: Units used or reserved by calls in flight, up to `limit`.
+    #: Units used. They can exceed `limit`, as after it was lowered.
     spent: Optional[int] = None
     #: For a money limit, `spent` in dollars.
     spent_usd: Optional[str] = None
     #: Units that a token bucket regains in each `per`. Its `limit` is its burst. Omitted for other limits.
     refill: Optional[int] = None
+    #: Units of a budget that calls in flight and provider batches have reserved. Most of them are usually refunded.
+    reserved: Optional[int] = None
+    #: For a money limit, `reserved` in dollars.
+    reserved_usd: Optional[str] = None
 
 
 @dataclass(frozen=True)
@@ -1443,8 +1455,10 @@ class KeyRequest:
 class KeyRevocation:
     """The response to `DELETE /v1/keys/{name}`."""
 
-    #: The limits that remain for the key's batch jobs. Repeat the request to delete them once those have ended.
+    #: The limits that remain in case one of the key's batches runs again. Repeat the request to delete them.
     kept_limits: list[str]
+    #: The IDs of the key's batches that were cancelled. An admin can resume them.
+    cancelled_batches: Optional[list[str]] = None
 
 
 @dataclass(frozen=True)
@@ -1980,7 +1994,7 @@ class MessageAnswer:
     output_tokens: int
     #: Status of the message: `waiting`, `running`, `succeeded`, `failed`, `cancelled` or `expired`.
     status: str
-    #: Cost at the provider's prices, in millionths of a dollar.
+    #: The cost of the last attempt at the provider's prices, in millionths of a dollar.
     cost_micros: Optional[int] = None
     #: The ID that the client assigned, if any.
     custom_id: Optional[str] = None
@@ -2316,6 +2330,9 @@ class PriceDocument:
     per_request: Optional[float] = None
     #: Dollars per web search or rerank search unit.
     per_search: Optional[float] = None
+    #: A built-in model, such as `gpt-5.5`, whose prices, surcharges, token limits and tokenizer apply. The other
+    #: fields override its values.
+    like: Optional[str] = None
 
 
 @dataclass(frozen=True)
@@ -2675,12 +2692,14 @@ class ReconcileAnswer:
     in_flight: int
     #: False if `ledger` may include calls that the bucket does not count. The usage is never raised for those.
     is_exact: bool
-    #: The spend that the ledger has for the bucket.
+    #: The spend that the ledger has for the bucket, without the calls that a crash has interrupted.
     ledger: int
     #: The limit's unit, such as `cost_micros`.
     unit: str
     #: The bucket's usage beforehand, at most its capacity.
     used: int
+    #: The worst cases of interrupted calls that stay charged. It is 0 with `free_lost`.
+    lost: Optional[int] = None
 
 
 @dataclass(frozen=True)
@@ -2689,6 +2708,8 @@ class ReconcileRequest:
 
     #: Report the difference, and change nothing.
     dry_run: Optional[bool] = None
+    #: Also free the worst cases of calls that a crash has interrupted, although the provider may bill them.
+    free_lost: Optional[bool] = None
 
 
 @dataclass(frozen=True)
@@ -3757,6 +3778,10 @@ class WorkerList:
     wanted: WorkerCount
     #: The live workers.
     workers: list[WorkerAnswer]
+    #: The most calls that the responding node makes at a time, for all queues and workers: its `jobs.max_in_flight`.
+    max_in_flight: Optional[int] = None
+    #: How many of those one queue can have if its calls take more than a second.
+    max_slow_in_flight: Optional[int] = None
 
 
 @dataclass(frozen=True)
