@@ -105,6 +105,9 @@ pub struct CallRecord {
     /// Whether the call ran in a provider batch, which has no latency of its own.
     #[serde(skip)]
     pub is_batched: bool,
+    /// The part of the latency before the last attempt, such as a wait for a limit. It says nothing about the provider.
+    #[serde(skip)]
+    pub waited_ms: u64,
 }
 
 /// Aggregate statistics for one provider and model.
@@ -212,7 +215,7 @@ impl CallStats {
         stats.tokens = stats.tokens.saturating_add(tokens);
         stats.cost_micros = stats.cost_micros.saturating_add(record.cost_micros);
         if record.error.is_none() && !record.is_batched {
-            stats.latency.add(record.latency_ms as f64);
+            stats.latency.add(record.latency_ms.saturating_sub(record.waited_ms) as f64);
         }
         stats
     }
@@ -268,6 +271,7 @@ mod tests {
             ("as usual", vec![call(120); 50], false),
             ("one slow call", vec![call(50_000)], false),
             ("three times as slow", vec![call(300); 5], true),
+            ("waits for a limit", vec![CallRecord { waited_ms: 9_000, ..call(9_100) }; 5], false),
             ("over again", [vec![call(300); 5], vec![call(100); 20]].concat(), false),
         ] {
             let found = stats(&[usual.clone(), later].concat());

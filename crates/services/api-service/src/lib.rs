@@ -253,7 +253,8 @@ impl ApiService {
         match decided {
             // Count each decision once, regardless of the API that requested it.
             Ok(verdict) => {
-                self.telemetry.decided(&verdict, request, took);
+                // A wait that the request has asked for says nothing about the cluster's speed.
+                self.telemetry.decided(&verdict, request, took.saturating_sub(request.max_wait));
                 verdict.view(|verdict| self.node.meter().count(request, verdict));
                 if let Some(observer) = &self.observer {
                     observer.on(&Decided::request(request, &verdict, counted_from));

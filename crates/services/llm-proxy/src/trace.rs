@@ -210,7 +210,9 @@ impl Drop for Inner {
             return;
         }
         let mut record = std::mem::take(&mut *self.record.lock());
-        record.latency_ms = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+        record.latency_ms = millis(self.started.elapsed());
+        record.waited_ms = self.sent.get_mut().map_or(0, |sent| millis(sent - self.started));
         if let Some(span) = self.span.get_mut().take() {
             span.end(&record);
         }
