@@ -50,7 +50,7 @@ pub enum ProvidersCommand {
     List,
     /// Add a provider
     Add(Box<AddProviderArguments>),
-    /// Remove a provider and its limits
+    /// Remove a provider and its limits, and take it out of its routes
     Remove {
         /// Provider ID
         id: String,

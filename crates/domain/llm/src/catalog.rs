@@ -70,7 +70,7 @@ enum Reach {
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum ResolveError {
     /// No route and no provider serves a model of this name.
-    #[error("no provider serves the model `{0}`; list the providers with `tollgate providers`")]
+    #[error("no provider serves the model `{0}`; see `tollgate providers` and `tollgate routes`")]
     Unknown(String),
     /// Several routes or providers serve the model.
     #[error("several routes or providers serve the model `{model}`; specify one, such as `{example}/{model}`")]
