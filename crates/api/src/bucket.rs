@@ -23,7 +23,7 @@ pub struct BucketAnswer {
     /// Units that count against the capacity. In a window they can exceed it, as after a downgrade.
     #[serde(default)]
     pub used: u64,
-    /// The part of `used` that LLM calls have only reserved. Only a read of a single budget has it.
+    /// The part of `used` that LLM calls have only reserved. Omitted if there is none, and in lists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub reserved: Option<u64>,

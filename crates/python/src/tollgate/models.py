@@ -782,7 +782,7 @@ class BucketAnswer:
     credits: Optional[int] = None
     #: Units that count against the capacity. In a window they can exceed it, as after a downgrade.
     used: Optional[int] = None
-    #: The part of `used` that LLM calls have only reserved. Only a read of a single budget has it.
+    #: The part of `used` that LLM calls have only reserved. Omitted if there is none, and in lists.
     reserved: Optional[int] = None
 
 

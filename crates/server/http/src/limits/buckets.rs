@@ -159,7 +159,8 @@ pub(crate) async fn get(
         let region = answer.labels.get(Region::LABEL).and_then(|name| api_service.node().region(name));
         let read = proxy.read_budget(region.as_ref(), &name, &answer.prefix, &answer.labels).await;
         if let Some((BucketReading { status, used, .. }, reserved)) = read.map_err(|error| refusal(&error))? {
-            (answer.used, answer.reserved, answer.remaining) = (used, Some(reserved), status.remaining);
+            (answer.used, answer.remaining) = (used, status.remaining);
+            answer.reserved = (reserved > 0).then_some(reserved);
         }
     }
     hidden.hide(&mut answer.labels);
