@@ -167,7 +167,7 @@ impl Queue for Hunts {
 
 impl Hunt {
     fn new(known: Option<u64>, name: String, within: u64) -> Self {
-        let last = if name == canary::NAME { canary::EVERY } else { within };
+        let last = if name == canary::NAME { canary::SEED } else { within };
         Self { name, known, next: 1, last, under_way: 0, found: None }
     }
 
@@ -217,7 +217,7 @@ mod tests {
     const BUGS: &str = "
         [ $list ] && { printf '%s\\n' canary at-once seventh slow-to-show crash elusive; exit 0; }
         case $planted$seed in
-            canary100) violated 'canary: it sings';;
+            canary200) violated 'canary: it sings';;
             at-once*) violated 'admission: 3 too many';;
             seventh7 | seventh9) violated 'promises: forgotten';;
             slow-to-show3) sleep 0.5; violated 'registers: stale';;
@@ -240,7 +240,7 @@ mod tests {
         let hunts = hunted(&["canary", "at-once", "seventh", "slow-to-show", "crash", "elusive"], 20);
         let rows: Vec<[String; 3]> = hunts.hunts.iter().map(Hunt::row).collect();
         let expected = [
-            ["canary", "100", "canary"],
+            ["canary", "200", "canary"],
             ["at-once", "1", "admission"],
             ["seventh", "7", "promises"],
             ["slow-to-show", "3", "registers"],

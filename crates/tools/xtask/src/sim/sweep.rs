@@ -179,7 +179,7 @@ mod tests {
         clean";
 
     /// The canary as it should be, and faults in each run.
-    const SOUND: &str = "[ $plan ] && plan 8; [ $planted$seed = canary100 ] && violated 'canary: it sings'";
+    const SOUND: &str = "[ $plan ] && plan 8; [ $planted$seed = canary200 ] && violated 'canary: it sings'";
 
     fn swept(fake: &Fake, first: u64, until: Until) -> Swept {
         Swept::run(&fake.program, first, until, ProgressBar::hidden()).expect("all can be run")
