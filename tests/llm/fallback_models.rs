@@ -6,7 +6,7 @@ use tollgate_test_support::binary::run;
 
 use crate::scripted::{Scripted, completion, status};
 
-const PLACEHOLDER: &str = "skip_thought_signature_validator";
+const SKIP_VALIDATION: &str = "skip_thought_signature_validator";
 
 fn vendor(id: &str, body: &Value) -> Response {
     let invalid = |param: Value, message: &str| status(400, json!({"error": {"param": param, "message": message}}));
@@ -100,7 +100,7 @@ async fn gemini_3_gets_a_placeholder_for_the_tool_calls_of_another_model() {
         node.chat(model, json!({"messages": messages})).await.assert(200, "Hi");
         let sent = node.requests.lock().pop().expect("a request").1["messages"].take();
         let signatures = json!([signature(&sent[1], 0), signature(&sent[3], 0), signature(&sent[3], 1)]);
-        assert_eq!(signatures, json!(["own", PLACEHOLDER, null]), "{model}");
+        assert_eq!(signatures, json!(["own", SKIP_VALIDATION, null]), "{model}");
     }
     assert_eq!(node.requests.lock()[0].1["messages"], messages, "other models get the conversation unchanged");
 }

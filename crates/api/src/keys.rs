@@ -174,7 +174,7 @@ pub struct KeyLimit {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub refill: Option<u64>,
-    /// Units used. They can exceed `limit`, as after it was lowered.
+    /// Units used.
     pub spent: Option<u64>,
     /// Units of a budget that calls in flight and provider batches have reserved. Most of them are usually refunded.
     #[serde(default)]

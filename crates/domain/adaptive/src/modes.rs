@@ -135,7 +135,7 @@ impl ModeRules {
     }
 
     /// Selects a mode from `calls`, ignoring the previous mode. Used when an operator's override ends.
-    pub fn anew(&self, calls: &CallWindow, clock: Duration) -> ModeChange {
+    pub fn recompute(&self, calls: &CallWindow, clock: Duration) -> ModeChange {
         let calls = calls.within(ESCALATES_OVER, clock);
         ModeChange { to: ModeStatus { mode: self.asked_for(calls), ..ModeStatus::default() }, calls }
     }
@@ -226,7 +226,7 @@ mod tests {
         for (groups, expected) in
             [(&[][..], Mode::Normal), (&[(5, 6, 6)], Mode::Reduced), (&[(5, 20, 20)], Mode::Emergency)]
         {
-            assert_eq!(ModeRules::default().anew(&calls(groups, clock), clock).to.mode, expected);
+            assert_eq!(ModeRules::default().recompute(&calls(groups, clock), clock).to.mode, expected);
         }
     }
 }

@@ -65,7 +65,7 @@ mod tests {
             sporadic.observe(&mut findings, !fails(call), rules.reduced.error_rate);
             window.apply(&findings);
             for (first, mode) in reached.iter_mut().zip([Mode::Reduced, Mode::Emergency]) {
-                *first = first.or((rules.anew(&window, at).to.mode >= mode).then_some(call));
+                *first = first.or((rules.recompute(&window, at).to.mode >= mode).then_some(call));
             }
         }
         reached

@@ -11,10 +11,10 @@ use serde_json::{Value, json};
 use crate::CallBody;
 
 /// The value that both the Gemini API and Vertex AI document for a call that Gemini did not generate.
-const PLACEHOLDER: &str = "skip_thought_signature_validator";
+const SKIP_VALIDATION: &str = "skip_thought_signature_validator";
 
 impl CallBody {
-    /// Adds the placeholder to each unsigned step of a chat request. Returns `None` if `model` can take it as it is.
+    /// Adds `SKIP_VALIDATION` to each unsigned step of a chat request. Returns `None` if `model` needs no change.
     pub fn with_thought_signatures(&self, model: &str) -> Option<Self> {
         let version = model.rsplit('/').next()?.strip_prefix("gemini-")?;
         if version.starts_with("1.") || version.starts_with("2.") {
@@ -42,6 +42,6 @@ fn signed(message: &RawValue) -> Option<Box<RawValue>> {
     if call["extra_content"]["google"]["thought_signature"].as_str().is_some_and(|own| !own.is_empty()) {
         return None;
     }
-    call["extra_content"] = json!({"google": {"thought_signature": PLACEHOLDER}});
+    call["extra_content"] = json!({"google": {"thought_signature": SKIP_VALIDATION}});
     to_raw_value(&message).ok()
 }

@@ -1405,7 +1405,7 @@ class KeyLimit:
     remaining_usd: Optional[str] = None
     #: When the full capacity is available again (RFC 3339). It can be `null` while nothing is spent.
     resets_at: Optional[str] = None
-    #: Units used. They can exceed `limit`, as after it was lowered.
+    #: Units used.
     spent: Optional[int] = None
     #: For a money limit, `spent` in dollars.
     spent_usd: Optional[str] = None

@@ -130,7 +130,7 @@ impl<T: Serialize> JournalEntry<T> {
         }
     }
 
-    /// Removes the entry for good.
+    /// Removes the entry permanently.
     pub fn remove(&self) {
         let mut entries = self.shared.entries.lock();
         self.is_removed.store(true, Ordering::Relaxed);

@@ -187,8 +187,8 @@ impl Modes {
         };
         match &record.choice {
             Some(choice) if wall_ms < choice.until_ms => None,
-            Some(_) => Some(self.rules.anew(&calls, now)),
-            None if Planted::ModeLostAtTakeover.is_made() && has_taken_over => Some(self.rules.anew(&calls, now)),
+            Some(_) => Some(self.rules.recompute(&calls, now)),
+            None if Planted::ModeLostAtTakeover.is_made() && has_taken_over => Some(self.rules.recompute(&calls, now)),
             None => {
                 let lasted_ms = wall_ms.saturating_sub(record.since_ms).max(0);
                 let lasted = Duration::from_millis(lasted_ms.unsigned_abs());

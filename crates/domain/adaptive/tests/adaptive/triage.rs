@@ -85,7 +85,7 @@ fn lanes(workers: u32) -> impl Iterator<Item = Lane> {
 }
 
 fn mode_of(calls: &CallWindow, now: Duration) -> Mode {
-    ModeRules::default().anew(calls, now).to.mode
+    ModeRules::default().recompute(calls, now).to.mode
 }
 
 impl Lane {
