@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use rustix::process::Signal;
 use serde_json::{Value, json};
 use tollgate_test_support::cluster::{Cluster, Place, patient_places};
 use tollgate_test_support::resp::RespClient;
@@ -178,4 +179,68 @@ async fn a_script_works_through_every_node_after_restarts_and_the_death_of_its_l
 
     check(&mut RespClient::connect(&places[0].resp()), "SCRIPT FLUSH => OK");
     eventually(&places[2], &exists, "[0]").await;
+}
+
+#[tokio::test]
+async fn a_script_survives_a_rolling_kill_without_clients() {
+    let places: Vec<_> = patient_places(3).into_iter().map(Place::with_resp).collect();
+    check_rolling_restart(&places, Signal::KILL).await;
+}
+
+#[tokio::test]
+async fn a_script_survives_a_rolling_restart_of_two_nodes_of_which_one_has_a_redis_port() {
+    let mut places = patient_places(2);
+    places[0] = places[0].clone().with_resp();
+    check_rolling_restart(&places, Signal::TERM).await;
+}
+
+/// Loads a script through the first node, and restarts each node as soon as the previous one is ready, that one last.
+async fn check_rolling_restart(places: &[Place], signal: Signal) {
+    let mut cluster = Cluster::of(places).await;
+    let digest = load(&mut RespClient::connect(&places[0].resp()), COUNT);
+    for node in cluster.numbers().rev() {
+        cluster.tell(node, signal);
+        cluster.ended(node, PATIENCE).await;
+        cluster.start(node);
+        cluster.ready().await;
+    }
+    eventually(&places[0], &format!("SCRIPT EXISTS {digest}"), "[1]").await;
+}
+
+#[tokio::test]
+async fn a_node_that_returns_or_joins_gets_the_loaded_scripts_and_does_not_undo_a_flush() {
+    let places: Vec<_> = patient_places(4).into_iter().map(Place::with_resp).collect();
+    let mut cluster = Cluster::of(&places[..3]).await;
+    let flushed = load(&mut RespClient::connect(&places[2].resp()), "return 1");
+
+    cluster.pause(3);
+    let is_down = async || cluster.get(1, "/v1/cluster").await.body["nodes"][2]["alive"] == false;
+    until("node 3 is down", PATIENCE, is_down).await;
+    eventually(&places[0], "SCRIPT FLUSH", "OK").await;
+    let loaded = load(&mut RespClient::connect(&places[0].resp()), COUNT);
+    cluster.resume(3);
+    cluster.ready().await;
+
+    let is_flushed = format!("SCRIPT EXISTS {flushed} => [0]");
+    check(&mut RespClient::connect(&places[0].resp()), &is_flushed);
+    until_alone_has(&cluster, &places, 3, &loaded).await;
+
+    let joined = cluster.add(&places[3], &["--node", "4", "--join", &places[0].peer]);
+    cluster.start(joined);
+    cluster.ready().await;
+    until_alone_has(&cluster, &places, joined, &loaded).await;
+    places.iter().for_each(|place| check(&mut RespClient::connect(&place.resp()), &is_flushed));
+}
+
+/// Waits until a node has a script without fetching it, because its peers are paused during each query.
+async fn until_alone_has(cluster: &Cluster, places: &[Place], node: usize, digest: &str) {
+    let peers: Vec<_> = cluster.numbers().filter(|peer| *peer != node).collect();
+    let has_script = async || {
+        peers.iter().for_each(|peer| cluster.tell(*peer, Signal::STOP));
+        let reply = RespClient::call_once(&places[node - 1].resp(), &format!("SCRIPT EXISTS {digest}"));
+        peers.iter().for_each(|peer| cluster.tell(*peer, Signal::CONT));
+        cluster.ready().await;
+        reply == Some(json!([1]))
+    };
+    until(&format!("node {node} has the script"), PATIENCE, has_script).await;
 }

@@ -28,7 +28,7 @@ use std::cell::RefCell;
 
 use tollgate_counters::{Reply, ScriptCall, ScriptRunner, Slot, StepClock};
 
-pub use cache::ScriptCache;
+pub use cache::{Change, Page, ScriptCache};
 pub use digest::Digest;
 pub use program::{CompileError, check};
 

@@ -12,7 +12,7 @@ use tollgate_auth::Scopes;
 use tollgate_config::{Address, ClientPort, Config};
 use tollgate_http::Api;
 use tollgate_listener::{ConnectionTable, Listener, Port, Protocol, Tls};
-use tollgate_resp::Resp;
+use tollgate_resp::{Resp, ScriptStore};
 use tollgate_rls::Rls;
 use tollgate_telemetry::Telemetry;
 
@@ -90,15 +90,17 @@ impl Ports {
     }
 
     /// Opens the optional ports. Adds the rate limit service to `api`, and returns the watch on its rules.
-    pub(crate) fn open(
+    pub(crate) async fn open(
         &mut self,
         api_service: &Arc<ApiService>,
         api: Api,
     ) -> Result<(Api, Option<RuleWatch>), ServeError> {
+        // A node without a Redis port holds scripts too, for the restarts of those that have one.
+        let scripts = ScriptStore::start(api_service).await;
         if let Some((port, anonymous)) = self.resp.take() {
             self.serve(
                 listen(port, self.tls.of("resp"))?,
-                Arc::new(Resp::new(Arc::clone(api_service)).with_anonymous(anonymous)),
+                Arc::new(Resp::new(Arc::clone(api_service), scripts).with_anonymous(anonymous)),
             );
         }
         let Some((port, rules)) = self.rls.take() else { return Ok((api, None)) };

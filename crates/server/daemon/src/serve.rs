@@ -147,7 +147,8 @@ async fn run(config: Config, on_start: Option<OnStart<'_>>) -> Result<(), ServeE
     let api_service = api_service.joined_by(Arc::new(join_token_issuer)).with_inline_limits(config.inline_limits);
     let (answers, llm) = answers(&config, api_service, redis.as_ref(), &clock)?;
     let checkup = start_checkup(llm.api_service(), &config, addresses, &config_state.status);
-    let (answers, rules) = ports.open(llm.api_service(), answers.with_cluster_stats(&llm, config.tls.is_some()))?;
+    let (answers, rules) =
+        ports.open(llm.api_service(), answers.with_cluster_stats(&llm, config.tls.is_some())).await?;
     let workers = start_workers(&llm, &clock, Arc::new(OsEntropy), batch_notifier(&config)?, config.jobs.max_in_flight);
     let _audit_file = write_audit_file(&config, llm.api_service());
     drop(api.send_replace(answers));

@@ -22,6 +22,7 @@ mod keyed_buckets;
 mod ordering;
 mod plan;
 mod replies;
+mod script_replica;
 mod script_store;
 mod scripts;
 mod session;
@@ -42,6 +43,7 @@ use tollgate_api_service::ApiService;
 use tollgate_auth::Scopes;
 use tollgate_listener::{Client, Protocol};
 
+pub use crate::script_store::ScriptStore;
 use crate::scripts::Scripts;
 
 /// The Redis protocol front end of a node.
@@ -54,9 +56,9 @@ pub struct Resp {
 }
 
 impl Resp {
-    /// Creates a front end that passes its requests to `api_service`.
-    pub fn new(api_service: Arc<ApiService>) -> Self {
-        let (scripts, is_unready) = (Scripts::new(&api_service), unready::watch(api_service.node()));
+    /// Creates a front end that passes its requests to `api_service`. Without `scripts`, it runs none.
+    pub fn new(api_service: Arc<ApiService>, scripts: Option<ScriptStore>) -> Self {
+        let (scripts, is_unready) = (Scripts::new(scripts), unready::watch(api_service.node()));
         Self { api_service, anonymous: None, scripts, next_client_id: AtomicU64::new(1), is_unready }
     }
 

@@ -1,9 +1,7 @@
 //! `SCRIPT`, and the arguments of `EVAL` and `EVALSHA`.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
-use tollgate_api_service::{ApiService, RejectionReason};
+use tollgate_api_service::RejectionReason;
 use tollgate_counters::{Script, ScriptCall};
 use tollgate_limiter::TenantId;
 use tollgate_scripts::Digest;
@@ -30,8 +28,8 @@ pub(crate) struct Eval {
 }
 
 impl Scripts {
-    pub(crate) fn new(api_service: &Arc<ApiService>) -> Self {
-        Self { store: api_service.node().runs_scripts().then(|| ScriptStore::start(api_service)) }
+    pub(crate) fn new(store: Option<ScriptStore>) -> Self {
+        Self { store }
     }
 
     /// Parses `script|digest numkeys key… argument…`, and returns the keys and the call. The caller sets the positions
