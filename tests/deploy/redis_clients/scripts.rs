@@ -61,6 +61,13 @@ local sum = 0 for _, n in ipairs(ARGV) do sum = sum + n end for _, n in pairs({1
 return {-7 % 3, math.fmod(-7, 3), math.mod(7, 2), math.floor(-0.5), math.ceil('1.2'), math.max(1, '2'), math.pow(2, 10)}
 return {bit.band(-1, 255), bit.bor(1, 2^31), bit.bxor(5, 1), bit.bnot(0), bit.lshift(1, 33), bit.rshift(-1, 28)}
 return {bit.arshift(-16, 2), bit.rol(1, 31), bit.ror(1, 1), bit.bswap(1), bit.tobit(2^32 + 1), bit.tohex(255), bit.tohex(255, -2)}
+return {tostring(math.log(8, 2)), tostring(math.log('100', 10)), tostring(math.log(2, 'x')), math.random(-1.5, -1.2)}
+return {bit.tobit(0.5), bit.tobit(1.5), bit.tobit(2.5), bit.tobit(-2.7), bit.tobit('1.5'), bit.tobit(1, 2), bit.tobit(1/0)}
+return {bit.tobit(2^51 + 1), bit.tobit(2^53 + 2), bit.tobit(-2^52 - 3), bit.tobit(1e19), bit.band(2166136261 * 16777619, -1)}
+return {bit.band(7, 1.5), bit.bor(0.6, 2, 3.5), bit.bxor(2.7), bit.bnot(1.5), bit.bswap(1.5), (pcall(bit.bor)), (pcall(bit.bor, 1, nil))}
+return {bit.lshift(1.5, 1.5), bit.rshift(33, 31.6), bit.arshift(-2.7, 0), bit.rol(2.7, 3), bit.ror(1, -1.5), bit.tohex(31.6, '2.7')}
+local t = {} for i, to in ipairs({'%-', '%%-', '%%%-', '%a%.%1', '%0%', '-'}) do t[i] = ('a b'):gsub('%a', to) end return t
+return {string.format(1/3), table.concat({'a', 'b', 'c'}, ',', 1.7, 2.2), select('#', xpcall(error, function() return 1, 2 end))}
 #!lua NEWLINE return redis.call('incr', KEYS[1])
 #!lua flags=no-writes,allow-stale NEWLINE return redis.call('incr', KEYS[1])
 #!lua flags=x NEWLINE return 1

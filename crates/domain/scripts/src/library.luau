@@ -67,10 +67,20 @@ local function counted(...)
 	return ...
 end
 
--- Makes a replacement of `gsub` print its numbers as Lua 5.1 does.
-local function printing(replacement)
+-- Luau rejects a `%` before anything but a digit or `%`. Lua 5.1 drops it, or takes a final one for a zero byte.
+local function unescaped(character)
+	if character == "" then
+		return "\0"
+	end
+	return if character == "%" or tonumber(character) then nil else character
+end
+
+-- Makes a replacement of `gsub` print its numbers and read its escapes as Lua 5.1 does.
+local function adapted(replacement)
 	local kind = type(replacement)
-	if kind ~= "function" and kind ~= "table" then
+	if kind == "string" and string.find(replacement, "%", 1, true) then
+		return (string.gsub(replacement, "%%(.?)", unescaped))
+	elseif kind ~= "function" and kind ~= "table" then
 		return printed(replacement)
 	end
 	return function(...)
@@ -92,7 +102,7 @@ for name, search in pick(string, "find gmatch gsub match") do
 		end
 		if name == "gsub" then
 			local replacement, most = ...
-			return checked(search(text, pattern, printing(replacement), most))
+			return checked(search(text, pattern, adapted(replacement), most))
 		end
 		return search(text, pattern, ...)
 	end
@@ -108,6 +118,7 @@ function strings.rep(text, count)
 end
 
 function strings.format(template, ...)
+	template = printed(template)
 	local values, index = table.pack(...), 0
 	for conversion in string.gmatch(template, "%%[-+ #%d.]*(.?)") do
 		if conversion == "*" then
@@ -130,7 +141,7 @@ local tables = pick(table, "foreach foreachi getn insert maxn remove")
 
 function tables.concat(list, separator, first, last)
 	local texts = {}
-	for index = first or 1, last or #list do
+	for index = math.modf(first or 1), math.modf(last or #list) do
 		texts[#texts + 1] = printed(list[index]) or false
 	end
 	return checked(table.concat(texts, printed(separator)))
@@ -152,10 +163,15 @@ end
 
 local maths = pick(
 	math,
-	"abs acos asin atan atan2 ceil cos cosh deg exp floor fmod frexp huge ldexp log log10 max min modf pi pow rad sin \z
+	"abs acos asin atan atan2 ceil cos cosh deg exp floor fmod frexp huge ldexp log10 max min modf pi pow rad sin \z
 	sinh sqrt tan tanh"
 )
 maths.mod = math.fmod
+
+-- Lua 5.1 ignores a base.
+function maths.log(number)
+	return math.log(number)
+end
 
 function maths.randomseed(chosen)
 	math.randomseed(chosen)
@@ -170,7 +186,7 @@ function maths.random(low, high)
 	if not low then
 		return math.random()
 	end
-	low, high = math.floor(high and low or 1), math.floor(high or low)
+	low, high = math.modf(high and low or 1), math.modf(high or low)
 	assert(low <= high, "bad argument to 'random' (interval is empty)")
 	return low + math.floor(math.random() * (high - low + 1))
 end
@@ -179,23 +195,42 @@ local function signed(bits)
 	return if bits >= 2 ^ 31 then bits - 2 ^ 32 else bits
 end
 
+-- Converts an operand as Redis does: it adds 2^52 + 2^51, and takes the low 32 bits of the sum's representation. That
+-- rounds a fraction to the nearest even integer, whereas `bit32` truncates it.
+local function operand(number)
+	if number % 1 == 0 and math.abs(number) < 2 ^ 51 then
+		return number
+	end
+	return (string.unpack("<I4", string.pack("<d", number + (2 ^ 52 + 2 ^ 51))))
+end
+
 local bit = {}
-local operations, shifts = pick(bit32, "band bnot bor bxor"), pick(bit32, "arshift lshift rshift")
-operations.tobit, operations.bswap, shifts.rol, shifts.ror = bit32.bor, bit32.byteswap, bit32.lrotate, bit32.rrotate
-for name, operate in operations do
-	bit[name] = function(...)
-		return signed(operate(...))
+for name, convert in { tobit = bit32.bor, bnot = bit32.bnot, bswap = bit32.byteswap } do
+	bit[name] = function(bits)
+		return signed(convert(operand(bits)))
 	end
 end
+for name, combine in pick(bit32, "band bor bxor") do
+	bit[name] = function(...)
+		local operands = table.pack(...)
+		for index = 1, math.max(operands.n, 1) do
+			operands[index] = operand(operands[index])
+		end
+		return signed(combine(unpack(operands)))
+	end
+end
+
+local shifts = pick(bit32, "arshift lshift rshift")
+shifts.rol, shifts.ror = bit32.lrotate, bit32.rrotate
 for name, shift in shifts do
 	bit[name] = function(bits, count)
-		return signed(shift(bits, bit32.band(count, 31)))
+		return signed(shift(operand(bits), bit32.band(operand(count), 31)))
 	end
 end
 
 function bit.tohex(bits, digits)
-	digits = digits or 8
-	local text = string.format(if digits < 0 then "%08X" else "%08x", bit32.bor(bits))
+	digits = bit.tobit(digits or 8)
+	local text = string.format(if digits < 0 then "%08X" else "%08x", bit32.bor(operand(bits)))
 	return string.sub(text, 9 - math.min(math.abs(digits), 8))
 end
 
@@ -216,7 +251,7 @@ local function caught(handle, is_ok, ...)
 	if type(problem) == "string" then
 		check_length(#problem)
 	end
-	return false, handle(problem)
+	return false, (handle(problem))
 end
 
 local function error_text(problem)
