@@ -24,6 +24,7 @@ mod pods;
 mod prometheus;
 mod proxy;
 mod redis_clients;
+mod redis_server;
 mod releases;
 mod rules;
 mod scraped;

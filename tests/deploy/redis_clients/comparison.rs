@@ -4,17 +4,15 @@ use std::cell::Cell;
 use std::io::{BufRead, BufReader};
 use std::net::TcpStream;
 use std::ops::Range;
-use std::process::Command;
 use std::time::Duration;
 
 use fastrand::Rng;
 use tokio::time::Instant;
-use tollgate_test_support::free_port;
 use tollgate_test_support::node::Home;
 use tollgate_test_support::resp::RespClient;
 
 use super::CONFIG;
-use crate::tools::{Process, gateway_program, scratch, until};
+use crate::redis_server::RedisServer;
 
 /// These integers in a reply are times: seconds below `MIN_MILLISECONDS` and in `SECONDS_UNTIL_2100`, or milliseconds.
 const TIMES: Range<u64> = 1_001..1 << 50;
@@ -26,6 +24,11 @@ const INCREMENTS: [&str; 7] = ["", "", "", "BYINT 2", "byint 7", "BYINT 31", "BY
 
 fn pick<'a>(random: &mut Rng, choices: &[&'a str]) -> &'a str {
     choices[random.usize(..choices.len())]
+}
+
+/// Picks one of the choices between vertical bars.
+fn one_of(random: &mut Rng, choices: &'static str) -> &'static str {
+    pick(random, &choices.split('|').collect::<Vec<_>>())
 }
 
 /// One of three keys, which change every few rounds.
@@ -88,7 +91,6 @@ fn random_words(random: &mut Rng, most: usize, word: impl Fn(&mut Rng) -> String
 
 /// A command on plain counters, which is sometimes invalid.
 fn random_counter_command(random: &mut Rng, round: usize, serial: &Cell<u64>) -> String {
-    let one_of = |random: &mut Rng, words: &'static str| pick(random, &words.split('|').collect::<Vec<_>>());
     let key = |random: &mut Rng| format!("{}{}", one_of(random, "|{tag}"), random_key(random, round));
     let time = |random: &mut Rng, option| random_time(random, option, serial);
     let set_option = |random: &mut Rng| match one_of(random, "NX|nx|XX|GET|KEEPTTL|EX|PX|EXAT|PXAT") {
@@ -122,6 +124,51 @@ fn random_counter_command(random: &mut Rng, round: usize, serial: &Cell<u64>) ->
     }
 }
 
+/// A command on hashes or fractions, among those on whole keys and counters. It is sometimes invalid.
+fn random_number_command(random: &mut Rng, round: usize, serial: &Cell<u64>) -> String {
+    let key = format!("{{tag}}{}", random_key(random, round));
+    let field = |random: &mut Rng| one_of(random, "a|A|tokens|7").to_owned();
+    let value = |random: &mut Rng| one_of(random, "0|5|-1|12|0.50|-2.25|007|1e2|0.1|1.5E+1|-0|1799527749.518368");
+    let entry = |random: &mut Rng| format!("{} {}", field(random), value(random));
+    let amount = one_of(random, "1|2|-3|0|7|01|1.5|x");
+    let fraction = one_of(random, "1|-3|0|0.5|0.1|-0.3|3.14159|.7|2.|+1|1e-7|1E1|007|x|1e|inf|nan");
+
+    match random.usize(..100) {
+        0..18 => {
+            format!("{} {key} {}{}", one_of(random, "HSET|hset|HMSET"), entry(random), random_words(random, 4, entry))
+        }
+        18..22 => format!("HSETNX {key} {}", entry(random)),
+        22..30 => format!("{} {key} {}", one_of(random, "HGET|HGET|HEXISTS"), field(random)),
+        30..42 => format!("{} {key} {}{}", one_of(random, "HMGET|HDEL"), field(random), random_words(random, 3, field)),
+        42..54 => format!("{} {key}", one_of(random, "HGETALL|HGETALL|HLEN")),
+        54..62 => format!("HINCRBY {key} {} {amount}", field(random)),
+        62..70 => format!("HINCRBYFLOAT {key} {} {fraction}", field(random)),
+        70..76 => format!("INCRBYFLOAT {key} {fraction}"),
+        76..79 => format!("SET {key} {}{}", value(random), one_of(random, "| NX| XX| GET| KEEPTTL")),
+        79..83 => format!("EXPIRE {key} {}", random_time(random, "EX", serial)),
+        83..95 => format!("{} {key}", one_of(random, "TTL|TTL|TTL|PERSIST|EXISTS|DEL|DEL|DEL|GET|MGET|INCR")),
+        95..98 => format!("RENAME {key} {{tag}}{}", random_key(random, round)),
+        _ => one_of(random, "HSET k a|HSET k a 1 b|HMSET k a 1 b|HGET k|HMGET k|HDEL k|INCRBYFLOAT k").to_owned(),
+    }
+}
+
+/// Sends a command with one key from a script, and returns its reply. The first argument is the script's protocol. A
+/// map has no order in Lua, so the script lists its fields in one of its own.
+const FORWARD: &str = "
+    redis.setresp(tonumber(ARGV[1]))
+    local reply = redis.pcall(ARGV[2], KEYS[1], unpack(ARGV, 3))
+    local map = type(reply) == 'table' and reply.map
+    return map and {map.a or 0, map.A or 0, map.tokens or 0, map['7'] or 0} or reply";
+
+/// Returns an `EVAL` that sends a command with one key.
+fn from_script(command: &str, protocol: u8) -> String {
+    let mut words = command.splitn(3, ' ');
+    let (name, key) = (words.next().expect("it has a name"), words.next().expect("it has a key"));
+    let arguments: String = words.map(|rest| format!(" {rest}")).collect();
+    // Spaces separate the words of a command.
+    format!("EVAL {} 1 {key} {protocol} {name}{arguments}", FORWARD.replace(' ', "\t"))
+}
+
 /// A connection that returns replies undecoded, so that their types are compared too.
 struct Connection(RespClient, BufReader<TcpStream>);
 
@@ -140,6 +187,7 @@ impl Connection {
             let line = (&mut self.1).lines().next().and_then(Result::ok).expect("the server replies");
             missing += match (&line[..1], line[1..].parse::<usize>()) {
                 ("*", Ok(elements)) => elements,
+                ("%", Ok(entries)) => 2 * entries,
                 ("$", Ok(_)) => 1,
                 _ => 0,
             };
@@ -160,15 +208,10 @@ fn is_same(ours: &str, theirs: &str, tolerance: Duration) -> bool {
 
 /// Sends pipelines of random commands over a RESP2 and a RESP3 connection, which share their keys.
 fn compare(rounds: usize, command: impl Fn(&mut Rng, usize) -> String) {
-    let Some(server) = gateway_program("redis-server") else { return };
-    let (folder, port) = (scratch(), free_port().to_string());
-    let arguments = ["--bind", "127.0.0.1", "--port", &port, "--save", ""];
-    let _server = Process::start(Command::new(server).args(arguments).current_dir(&folder));
-    let address = format!("127.0.0.1:{port}");
-    until(|| TcpStream::connect(&address).is_ok(), |is_listening| *is_listening);
-
+    let Some(redis) = RedisServer::start() else { return };
     let node = Home::with_config(CONFIG).start();
-    let mut pairs = [2, 3].map(|protocol| [&node.resp(), &address].map(|address| Connection::open(address, protocol)));
+    let mut pairs =
+        [2, 3].map(|protocol| [&node.resp(), &redis.address].map(|address| Connection::open(address, protocol)));
     let (mut random, mut longest_round) = (Rng::with_seed(1), Duration::ZERO);
     for round in 0..rounds {
         let commands: Vec<_> = (0..random.usize(1..20)).map(|_| command(&mut random, round)).collect();
@@ -198,4 +241,17 @@ fn the_commands_around_a_counter_reply_as_redis_does() {
 fn commands_and_transactions_on_counters_reply_as_redis_does() {
     let serial = Cell::new(0);
     compare(600, |random, round| random_counter_command(random, round, &serial));
+}
+
+#[test]
+fn commands_transactions_and_scripts_on_hashes_and_fractions_reply_as_redis_does() {
+    let serial = Cell::new(0);
+    compare(800, |random, round| {
+        let command = random_number_command(random, round, &serial);
+        match random.usize(..100) {
+            0..8 => one_of(random, "MULTI|MULTI|MULTI|EXEC|EXEC|EXEC|EXEC|DISCARD").to_owned(),
+            8..35 if !command.starts_with("RENAME") => from_script(&command, random.u8(2..=3)),
+            _ => command,
+        }
+    });
 }

@@ -2,14 +2,12 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
-use std::process::Command;
 
 use fastrand::Rng;
-use tollgate_test_support::free_port;
 use tollgate_test_support::node::Home;
 
 use super::CONFIG;
-use crate::tools::{Process, gateway_program, scratch, until};
+use crate::redis_server::RedisServer;
 
 /// One script a line. Each runs with two keys and the arguments `7` and `0.5`. `NEWLINE` stands for a line break.
 const SCRIPTS: &str = r#"
@@ -68,6 +66,14 @@ return {bit.band(7, 1.5), bit.bor(0.6, 2, 3.5), bit.bxor(2.7), bit.bnot(1.5), bi
 return {bit.lshift(1.5, 1.5), bit.rshift(33, 31.6), bit.arshift(-2.7, 0), bit.rol(2.7, 3), bit.ror(1, -1.5), bit.tohex(31.6, '2.7')}
 local t = {} for i, to in ipairs({'%-', '%%-', '%%%-', '%a%.%1', '%0%', '-'}) do t[i] = ('a b'):gsub('%a', to) end return t
 return {string.format(1/3), table.concat({'a', 'b', 'c'}, ',', 1.7, 2.2), select('#', xpcall(error, function() return 1, 2 end))}
+return {redis.call('hset', KEYS[1], 'b', 1/3, 'a', 2), redis.call('hgetall', KEYS[1]), redis.call('hgetall', KEYS[2])}
+redis.call('hset', KEYS[1], 'last', 1700000000123456, 'tokens', -2/3e7) return table.maxn(redis.call('hgetall', KEYS[1]))
+redis.call('hmset', KEYS[1], 1, 2) return {redis.call('hmget', KEYS[1], 'x', 1), redis.call('hget', KEYS[1], 'x') == false}
+redis.setresp(3) redis.call('hset', KEYS[1], 'a', 1) return {redis.call('hgetall', KEYS[1]), redis.call('hgetall', KEYS[2])}
+redis.setresp(3) redis.call('hset', KEYS[1], 'a', 1) return {redis.call('hgetall', KEYS[1]).map.a, #redis.call('hmget', KEYS[1], 'x')}
+return {redis.call('incrbyfloat', KEYS[1], ARGV[2]), redis.call('hincrbyfloat', KEYS[2], 'a', -1/4), redis.call('hlen', KEYS[2])}
+redis.setresp(3) return {type(redis.call('incrbyfloat', KEYS[1], 1)), type(redis.call('hincrbyfloat', KEYS[2], 'a', 1))}
+redis.call('hset', KEYS[1], 'a', '9223372036854775807') return {redis.pcall('hincrby', KEYS[1], 'a', 1), redis.call('hget', KEYS[1], 'a')}
 #!lua NEWLINE return redis.call('incr', KEYS[1])
 #!lua flags=no-writes,allow-stale NEWLINE return redis.call('incr', KEYS[1])
 #!lua flags=x NEWLINE return 1
@@ -90,6 +96,9 @@ EVALSHA DIGEST 0
 EVALSHA_RO DIGEST 0
 EVAL_RO return(redis.call('get',KEYS[1])) 1 absent
 EVAL_RO return(redis.call('del',KEYS[1])) 1 absent
+EVAL_RO return(redis.call('hgetall',KEYS[1])) 1 absent
+EVAL_RO return(redis.call('hdel',KEYS[1],'a')) 1 absent
+EVAL_RO return(redis.call('incrbyfloat',KEYS[1],1)) 1 absent
 SCRIPT
 SCRIPT LOAD
 SCRIPT EXISTS
@@ -112,15 +121,9 @@ fn call(connection: &mut BufReader<TcpStream>, words: &[&str]) -> String {
 
 #[test]
 fn script_replies_equal_those_of_redis() {
-    let Some(server) = gateway_program("redis-server") else { return };
-    let (folder, port) = (scratch(), free_port().to_string());
-    let arguments = ["--bind", "127.0.0.1", "--port", &port, "--save", ""];
-    let _server = Process::start(Command::new(server).args(arguments).current_dir(&folder));
-    let address = format!("127.0.0.1:{port}");
-    until(|| TcpStream::connect(&address).is_ok(), |is_listening| *is_listening);
-
+    let Some(redis) = RedisServer::start() else { return };
     let node = Home::with_config(CONFIG).start();
-    let mut pair = [node.resp(), address].map(|address| BufReader::new(TcpStream::connect(address).unwrap()));
+    let mut pair = [&node.resp(), &redis.address].map(|address| BufReader::new(TcpStream::connect(address).unwrap()));
     let digest = call(&mut pair[1], &["EVAL", "return redis.sha1hex('return(1)')", "0"])[5..45].to_owned();
     let mut differences = Vec::new();
     for protocol in ["2", "3"] {
