@@ -6,3 +6,4 @@ mod application;
 mod comparison;
 mod excluded;
 mod failures;
+mod traefik;

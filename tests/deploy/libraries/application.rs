@@ -1,4 +1,4 @@
-//! Runs one of the programs in `applications/`, each of which uses the limiters of its language.
+//! Runs one of the programs in `applications/`, each of which uses the limiters of its language, or Traefik.
 //!
 //! A program's arguments are a Redis URL and a limit. It reads a request from each line of its input: a library, an
 //! operation and a user. It responds with a line that starts with an HTTP status, or with `ok` for an operation that
@@ -13,6 +13,7 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 use tollgate_test_support::programs::{python, tool};
 use tollgate_test_support::repository;
 
+use super::traefik::Traefik;
 use crate::tools::installed;
 
 /// The language of an application.
@@ -22,6 +23,8 @@ pub(super) enum Language {
     Python,
     Ruby,
     Php,
+    /// Traefik, which is its own application.
+    Go,
 }
 
 impl Language {
@@ -36,6 +39,7 @@ impl Language {
             Self::Python => (python("python-libraries", &["django_ratelimit", "flask_limiter"])?, "python.py"),
             Self::Ruby => (tool("ruby")?, "ruby.rb"),
             Self::Php => (tool("php")?, "php.php"),
+            Self::Go => unreachable!("Traefik needs no interpreter"),
         };
         command.arg(repository("tests/deploy/libraries/applications").join(program));
         Some(command)
@@ -43,7 +47,13 @@ impl Language {
 }
 
 /// A running application, which is killed when dropped.
-pub(super) struct Application {
+pub(super) enum Application {
+    Program(Program),
+    Traefik(Traefik),
+}
+
+/// A running program of `applications/`.
+pub(super) struct Program {
     child: Child,
     responses: BufReader<ChildStdout>,
 }
@@ -51,6 +61,23 @@ pub(super) struct Application {
 impl Application {
     /// Starts an application that counts at a host and port. Returns `None` if its language is not installed.
     pub(super) fn start(language: Language, address: &str, limit: usize) -> Option<Self> {
+        match language {
+            Language::Go => Traefik::start(address, limit).map(Self::Traefik),
+            _ => Program::start(language, address, limit).map(Self::Program),
+        }
+    }
+
+    /// Sends an operation and its user, such as `hit ann`, and returns the response.
+    pub(super) fn call(&mut self, library: &str, request: &str) -> String {
+        match self {
+            Self::Program(program) => program.call(library, request),
+            Self::Traefik(traefik) => traefik.call(request),
+        }
+    }
+}
+
+impl Program {
+    fn start(language: Language, address: &str, limit: usize) -> Option<Self> {
         let mut command = language.command()?;
         command.args([format!("redis://{address}"), limit.to_string()]).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = command.spawn().expect("the interpreter starts");
@@ -58,8 +85,7 @@ impl Application {
         Some(Self { child, responses })
     }
 
-    /// Sends an operation and its user, such as `hit ann`, and returns the response.
-    pub(super) fn call(&mut self, library: &str, request: &str) -> String {
+    fn call(&mut self, library: &str, request: &str) -> String {
         let requests = self.child.stdin.as_mut().expect("its input is piped");
         writeln!(requests, "{library} {request}").expect("the application runs");
 
@@ -75,7 +101,7 @@ pub(super) fn status(response: &str) -> &str {
     response.split_once(' ').map_or(response, |(status, _)| status)
 }
 
-impl Drop for Application {
+impl Drop for Program {
     fn drop(&mut self) {
         // It may have exited already.
         drop(self.child.kill());

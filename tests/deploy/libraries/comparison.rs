@@ -1,13 +1,10 @@
 //! Each library gives the same responses on Redis 8.8 and on a node.
 
-use std::net::TcpStream;
-use std::process::Command;
-
-use tollgate_test_support::free_port;
 use tollgate_test_support::node::Home;
 
 use super::application::{Application, Language, status};
-use crate::tools::{Process, gateway_program, scratch, until};
+use crate::redis_server::RedisServer;
+use crate::tools::until;
 
 const LIMIT: usize = 3;
 
@@ -29,6 +26,7 @@ fn libraries_from_npm_respond_as_on_redis() {
         ("refund cat", "ok ok ok"),
         ("read cat", "ok"),
     ];
+    const REFUNDS: Steps = &[("refunded bob", "200 200 200 200"), ("hit bob", "200 200 429")];
     const FLEXIBLE: Steps = &[
         ("refund bob", "ok ok"),
         ("hit bob", "200 200 200 200 429"),
@@ -37,7 +35,10 @@ fn libraries_from_npm_respond_as_on_redis() {
         ("lifetime ann", "200 429"),
     ];
     let scenarios: [(_, &[Steps]); _] = [
-        ("express-rate-limit", &[RESET, &[("refunded bob", "200 200 200 200"), ("hit bob", "200 200 429")]]),
+        ("express-rate-limit", &[RESET, REFUNDS]),
+        ("hono-rate-limiter", &[RESET, REFUNDS]),
+        ("koa2-ratelimit", &[&[("double cat", "200 429")]]),
+        ("@nestjs/throttler", &[]),
         ("@fastify/rate-limit", &[FASTIFY]),
         ("rate-limiter-flexible/ioredis", &[RESET, FLEXIBLE]),
         ("rate-limiter-flexible/node-redis", &[RESET, FLEXIBLE]),
@@ -55,8 +56,16 @@ fn libraries_from_pypi_respond_as_on_redis() {
         // Only failed logins count, and only ann knows her password.
         ("Flask-Limiter", &[&[("login ann", "200 200 200"), ("login bob", "401 429")]]),
         ("slowapi", &[]),
+        ("PyrateLimiter/TokenBucket", &[COSTS]),
+        ("PyrateLimiter/WeightedSlidingWindowCounter", &[COSTS]),
+        ("token-bucket", &[RESET, COSTS, &[("half cat", "200 200 429")]]),
     ];
     compare(Language::Python, &scenarios);
+}
+
+#[test]
+fn traefik_responds_as_on_redis() {
+    compare(Language::Go, &[("Traefik", &[])]);
 }
 
 #[test]
@@ -79,19 +88,23 @@ fn debian_rack_attack_responds_as_on_redis() {
 #[test]
 #[ignore = "needs PHP: cargo xtask test --all"]
 fn debian_laravel_responds_as_on_redis() {
-    compare(Language::Php, &[("Laravel/phpredis", &[RESET]), ("Laravel/predis", &[RESET])]);
+    const CLEAR: Steps = &[("read ann", "ok"), ("reset ann", "ok"), ("hit ann", "200 200 200 429")];
+    let scenarios: [(_, &[Steps]); _] = [
+        ("Laravel/phpredis", &[RESET]),
+        ("Laravel/predis", &[RESET]),
+        ("Redis::throttle/phpredis", &[CLEAR]),
+        ("Redis::throttle/predis", &[CLEAR]),
+        ("throttleWithRedis/phpredis", &[]),
+        ("throttleWithRedis/predis", &[]),
+    ];
+    compare(Language::Php, &scenarios);
 }
 
 fn compare(language: Language, scenarios: &[(&str, &[Steps])]) {
-    let Some(server) = gateway_program("redis-server") else { return };
-    let (folder, port) = (scratch(), free_port().to_string());
-    let options = ["--bind", "127.0.0.1", "--port", &port, "--save", ""];
-    let _redis = Process::start(Command::new(server).args(options).current_dir(&folder));
-    let address = format!("127.0.0.1:{port}");
-    until(|| TcpStream::connect(&address), Result::is_ok).expect("Redis listens");
+    let Some(redis) = RedisServer::start() else { return };
     let node = Home::with_config("resp: 127.0.0.1:0").start();
 
-    let applications = [address, node.resp()].map(|address| Application::start(language, &address, LIMIT));
+    let applications = [&redis.address, &node.resp()].map(|address| Application::start(language, address, LIMIT));
     let [Some(mut on_redis), Some(mut on_tollgate)] = applications else { return };
     for (library, steps) in scenarios {
         for (request, statuses) in OVER_THE_LIMIT.iter().chain(steps.iter().copied().flatten()) {

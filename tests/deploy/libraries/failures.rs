@@ -33,6 +33,11 @@ async fn two_flask_workers_admit_no_more_than_the_limit_when_a_leader_is_killed(
 }
 
 #[tokio::test]
+async fn two_traefik_instances_admit_no_more_than_the_limit_when_a_leader_is_killed() {
+    check_failover(Language::Go, "Traefik").await;
+}
+
+#[tokio::test]
 #[ignore = "needs Ruby: cargo xtask test --all"]
 async fn debian_two_rack_attack_workers_admit_no_more_than_the_limit_when_a_leader_is_killed() {
     check_failover(Language::Ruby, "Rack::Attack").await;
@@ -55,9 +60,12 @@ async fn the_balancer_moves_a_client_away_from_a_frozen_node() {
 }
 
 #[tokio::test]
-async fn libraries_from_npm_and_pypi_reject_without_a_quorum() {
+async fn traefik_and_libraries_from_npm_and_pypi_reject_without_a_quorum() {
     check_without_quorum(&[
         (Language::Node, "express-rate-limit", "500"),
+        (Language::Node, "hono-rate-limiter", "500"),
+        (Language::Node, "koa2-ratelimit", "500"),
+        (Language::Node, "@nestjs/throttler", "500"),
         (Language::Node, "@fastify/rate-limit", "500"),
         (Language::Node, "rate-limiter-flexible/ioredis", "500"),
         (Language::Node, "rate-limiter-flexible/node-redis", "500"),
@@ -65,6 +73,8 @@ async fn libraries_from_npm_and_pypi_reject_without_a_quorum() {
         (Language::Python, "limits/sliding-window-counter", "500"),
         (Language::Python, "Flask-Limiter", "500"),
         (Language::Python, "slowapi", "500"),
+        (Language::Python, "PyrateLimiter/TokenBucket", "500"),
+        (Language::Go, "Traefik", "500"),
     ])
     .await;
 }
@@ -77,6 +87,10 @@ async fn debian_libraries_reject_without_a_quorum_except_rack_attack_by_default(
         (Language::Ruby, "Rack::Attack", "500"),
         (Language::Php, "Laravel/phpredis", "500"),
         (Language::Php, "Laravel/predis", "500"),
+        (Language::Php, "Redis::throttle/phpredis", "500"),
+        (Language::Php, "Redis::throttle/predis", "500"),
+        (Language::Php, "throttleWithRedis/phpredis", "500"),
+        (Language::Php, "throttleWithRedis/predis", "500"),
     ])
     .await;
 }

@@ -106,35 +106,48 @@ const GATEWAY_TOOLS: [(&str, &str); 4] = [
 /// Redis clients from npm, each with its version.
 const NODE_CLIENTS: [(&str, &str); 2] = [("ioredis", "6.2.0"), ("redis", "6.4.0")];
 
-/// Rate limiting libraries from npm that the tests run on Redis and on Tollgate, with their frameworks.
-const NODE_LIBRARIES: [(&str, &str); 6] = [
+/// Rate limiting libraries from npm that the tests run on Redis and on Tollgate, with their frameworks. Hono and NestJS
+/// have the latest major versions that their limiters accept.
+const NODE_LIBRARIES: [(&str, &str); 16] = [
     ("@fastify/rate-limit", "11.3.1"),
+    ("@nest-lab/throttler-storage-redis", "1.2.0"),
+    ("@nestjs/common", "11.2.15"),
+    ("@nestjs/core", "11.2.15"),
+    ("@nestjs/platform-express", "11.2.15"),
+    ("@nestjs/throttler", "6.8.0"),
     ("express", "5.3.0"),
     ("express-rate-limit", "8.7.6"),
     ("fastify", "5.12.10"),
+    ("hono", "4.13.30"),
+    ("hono-rate-limiter", "0.5.4"),
+    ("koa", "4.0.0"),
+    ("koa-ratelimit", "6.0.0"),
+    ("koa2-ratelimit", "1.1.3"),
     ("rate-limit-redis", "6.0.1"),
     ("rate-limiter-flexible", "11.10.0"),
 ];
 
 /// The same from PyPI.
-const PYTHON_LIBRARIES: [&str; 8] = [
+const PYTHON_LIBRARIES: [&str; 9] = [
     "django==5.2.20",
     "django-ratelimit==4.1.0",
     "flask==3.1.3",
     "flask-limiter==4.1.1",
     "limits==5.8.0",
+    "pyrate-limiter==4.8.0",
     "redis==8.2.1",
     "slowapi==0.1.10",
     "starlette==1.11.2",
 ];
 
 /// The same from Debian, for the slow tests.
-const DEBIAN_LIBRARIES: [&str; 12] = [
+const DEBIAN_LIBRARIES: [&str; 13] = [
     "php-cli",
     "php-illuminate-cache",
     "php-illuminate-config",
     "php-illuminate-container",
     "php-illuminate-redis",
+    "php-illuminate-routing",
     "php-predis",
     "php-redis",
     "php-symfony-cache",

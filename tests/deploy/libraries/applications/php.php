@@ -3,23 +3,29 @@
 
 use Illuminate\Cache\CacheServiceProvider;
 use Illuminate\Cache\RateLimiter;
+use Illuminate\Cache\RateLimiting\Limit;
 use Illuminate\Config\Repository;
 use Illuminate\Container\Container;
+use Illuminate\Http\Exceptions\ThrottleRequestsException;
+use Illuminate\Http\Request;
+use Illuminate\Http\Response;
+use Illuminate\Redis\Limiters\DurationLimiter;
 use Illuminate\Redis\RedisServiceProvider;
+use Illuminate\Routing\Middleware\ThrottleRequestsWithRedis;
 use Symfony\Component\Cache\Adapter\RedisAdapter;
 use Symfony\Component\RateLimiter\RateLimiterFactory;
 use Symfony\Component\RateLimiter\Storage\CacheStorage;
 
 ini_set('display_errors', 'stderr');
-foreach (['Illuminate/Cache', 'Illuminate/Config', 'Illuminate/Container', 'Predis', 'Symfony/Component/RateLimiter'] as $package) {
+foreach (['Illuminate/Cache', 'Illuminate/Config', 'Illuminate/Routing', 'Predis', 'Symfony/Component/RateLimiter'] as $package) {
     require_once "$package/autoload.php";
 }
 
-function laravel(string $client, string $url, int $limit): array
+function application(string $client, string $url): Container
 {
     $application = new Container();
     $application['config'] = new Repository([
-        'database' => ['redis' => ['client' => $client, 'tollgate' => ['url' => $url]]],
+        'database' => ['redis' => ['client' => $client, 'default' => ['url' => $url], 'tollgate' => ['url' => $url]]],
         'cache' => [
             'default' => 'array',
             'prefix' => $client,
@@ -29,7 +35,12 @@ function laravel(string $client, string $url, int $limit): array
     ]);
     (new RedisServiceProvider($application))->register();
     (new CacheServiceProvider($application))->register();
-    $limiter = $application->make(RateLimiter::class);
+    return $application;
+}
+
+function laravel(string $client, string $url, int $limit): array
+{
+    $limiter = application($client, $url)->make(RateLimiter::class);
 
     // The calls of the `throttle` middleware.
     $throttle = fn ($key, $limit, $seconds) => $limiter->tooManyAttempts($key, $limit)
@@ -41,6 +52,40 @@ function laravel(string $client, string $url, int $limit): array
         'read' => fn ($user) => ['ok', $limiter->attempts($user)],
         'reset' => fn ($user) => ['ok', $limiter->clear($user)],
     ];
+}
+
+function redisThrottle(string $client, string $url, int $limit): array
+{
+    $redis = application($client, $url)['redis']->connection('tollgate');
+    $run = fn ($builder) => $builder->block(0)->then(fn () => [200], fn () => [429]);
+    $limiter = fn ($user) => new DurationLimiter($redis, "job:$client:$user", $limit, 3600);
+    return [
+        'hit' => fn ($user) => $run($redis->throttle("job:$client:$user")->allow($limit)->every(3600)),
+        'brief' => fn ($user) => $run($redis->throttle("job:$client:brief:$user")->allow(1)->every(1)),
+        'read' => fn ($user) => ['ok', $limiter($user)->tooManyAttempts()],
+        'reset' => fn ($user) => ['ok', $limiter($user)->clear()],
+        'funnel' => fn ($user) => $run($redis->funnel("funnel:$client:$user")->limit($limit)),
+    ];
+}
+
+function throttleWithRedis(string $client, string $url, int $limit): array
+{
+    $application = application($client, $url);
+    $limiter = $application->make(RateLimiter::class);
+    $limiter->for('hit', fn ($request) => Limit::perHour($limit)->by($client.$request->path()));
+    // Laravel 8 takes a period in minutes.
+    $limiter->for('brief', fn ($request) => tap(Limit::perMinute(1)->by($client.$request->path()), fn ($it) => $it->decayMinutes = 1 / 60));
+    $middleware = new ThrottleRequestsWithRedis($limiter, $application['redis']);
+
+    $get = fn ($name) => function ($user) use ($middleware, $name) {
+        try {
+            $response = $middleware->handle(Request::create("/$user"), fn () => new Response(), $name);
+            return [200, $response->headers->get('X-RateLimit-Remaining')];
+        } catch (ThrottleRequestsException $denial) {
+            return [429, round($denial->getHeaders()['Retry-After'] / 3600).'h'];
+        }
+    };
+    return ['hit' => $get('hit'), 'brief' => $get('brief')];
 }
 
 function symfony(string $url, int $limit): array
@@ -56,9 +101,11 @@ $loaded = [];
 while ($line = fgets(STDIN)) {
     [$library, $operation, $user] = explode(' ', trim($line));
     try {
-        $loaded[$library] ??= match ($library) {
-            'Laravel/phpredis' => laravel('phpredis', $url, $limit),
-            'Laravel/predis' => laravel('predis', $url, $limit),
+        [$name, $client] = explode('/', "$library/");
+        $loaded[$library] ??= match ($name) {
+            'Laravel' => laravel($client, $url, $limit),
+            'Redis::throttle' => redisThrottle($client, $url, $limit),
+            'throttleWithRedis' => throttleWithRedis($client, $url, $limit),
             'Symfony' => symfony($url, $limit),
         };
         $response = $loaded[$library][$operation]($user);

@@ -118,6 +118,68 @@ def slowapi():
     return {route: functools.partial(get, route) for route in ["hit", "brief"]}
 
 
+def pyrate_limiter(algorithm):
+    import pyrate_limiter as pyrate
+
+    client = redis.Redis.from_url(URL)
+
+    @functools.cache
+    def limiter(user, limit, period_ms):
+        rates, key = [pyrate.Rate(limit, period_ms)], f"{algorithm}:{period_ms}:{user}"
+        if algorithm == "RedisBucket":
+            return pyrate.Limiter(pyrate.RedisBucket.init(rates, client, key))
+        store = pyrate.RedisStateStore(client, key)
+        return pyrate.Limiter(pyrate.StateBucket(rates, getattr(pyrate, algorithm)(), store))
+
+    # Windows follow the calendar. The default is too long to end during a test.
+    def hit(user, cost=1, limit=LIMIT, period_ms=10_000 * 86_400_000):
+        return [200 if limiter(user, limit, period_ms).try_acquire(user, weight=cost, blocking=False) else 429]
+
+    return {
+        "hit": hit,
+        "double": lambda user: hit(user, cost=2),
+        "brief": lambda user: hit(user, limit=1, period_ms=1000),
+    }
+
+
+BUCKET_SCRIPT = """
+local capacity, rate, cost = tonumber(ARGV[1]), tonumber(ARGV[2]), tonumber(ARGV[3])
+local time = redis.call('TIME')
+local now = time[1] + time[2] / 1000000
+
+local stored = redis.call('HMGET', KEYS[1], 'tokens', 'updated_at')
+local elapsed = math.max(0, now - (tonumber(stored[2]) or now))
+local tokens = math.min(capacity, (tonumber(stored[1]) or capacity) + elapsed * rate)
+local is_allowed = tokens >= cost
+if is_allowed then
+    tokens = tokens - cost
+end
+
+redis.call('HMSET', KEYS[1], 'tokens', tokens, 'updated_at', now)
+redis.call('EXPIRE', KEYS[1], math.ceil(capacity / rate))
+return {is_allowed and 1 or 0, tostring(tokens)}
+"""
+
+
+def token_bucket():
+    """The script that teams write themselves: fractional tokens and a time in a hash."""
+    client = redis.Redis.from_url(URL)
+    script = client.register_script(BUCKET_SCRIPT)
+
+    def take(user, cost=1, capacity=LIMIT, per_second=1 / 86400):
+        is_allowed, tokens = script([f"bucket:{user}"], [capacity, per_second, cost])
+        return 200 if is_allowed else 429, round(float(tokens), 1)
+
+    return {
+        "hit": take,
+        "double": lambda user: take(user, cost=2),
+        "half": lambda user: take(user, cost=0.5),
+        "brief": lambda user: take(f"brief:{user}", capacity=1, per_second=1),
+        "read": lambda user: ("ok", list(client.hgetall(f"bucket:{user}"))),
+        "reset": lambda user: ("ok", client.delete(f"bucket:{user}")),
+    }
+
+
 LIBRARIES = {
     "django-ratelimit": django_ratelimit,
     "limits/fixed-window": lambda: limits("fixed-window"),
@@ -125,6 +187,10 @@ LIBRARIES = {
     "limits/moving-window": lambda: limits("moving-window"),
     "Flask-Limiter": flask_limiter,
     "slowapi": slowapi,
+    "PyrateLimiter/RedisBucket": lambda: pyrate_limiter("RedisBucket"),
+    "PyrateLimiter/TokenBucket": lambda: pyrate_limiter("TokenBucket"),
+    "PyrateLimiter/WeightedSlidingWindowCounter": lambda: pyrate_limiter("WeightedSlidingWindowCounter"),
+    "token-bucket": token_bucket,
 }
 
 
