@@ -214,7 +214,7 @@ impl ScriptRunner for SequenceScript {
 /// Sends a step as the API service does.
 async fn count(node: &Node, step: CounterStep) -> Response {
     let until = Instant::now() + node.router().max_count_wait();
-    node.router().count(step, until).await
+    node.router().count(step, until.into()).await
 }
 
 impl Observed {

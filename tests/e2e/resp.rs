@@ -1,5 +1,6 @@
 //! Tests the Redis protocol at the byte level. The tests with real clients are in `tests/deploy`.
 
+mod abandoned;
 mod access;
 mod commands;
 mod counters;

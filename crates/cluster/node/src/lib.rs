@@ -105,4 +105,5 @@ pub use tollgate_router::settlement::settler::{SettleReservationError, Settled, 
 pub use tollgate_router::token::MAX_MATCHED;
 pub use tollgate_router::turns;
 pub use tollgate_router::verdict::{AcquireError, LimitVerdict, Verdict, VerdictView};
+pub use tollgate_router::wait::{Attempt, IsAbandoned, Wait};
 pub use tollgate_router::yielding::{Yielder, join_all_yielding};

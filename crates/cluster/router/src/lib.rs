@@ -24,7 +24,8 @@
 //!
 //! # Other modules
 //!
-//! - `router::counting` sends commands on counters to their shard's leader. They match no limits.
+//! - `router::counting` sends commands on counters to their shard's leader. They match no limits, and [`wait`] for a
+//!   leader.
 //! - [`outage`] applies `on_unavailable` while a shard has no quorum, and charges that usage afterwards.
 //! - [`refunds`] returns the units of denied and cancelled requests.
 //! - A [`reservation`] travels with its client as a signed [`token`], and ends in a [`settlement`].
@@ -61,6 +62,7 @@ pub mod slices;
 pub mod token;
 pub mod turns;
 pub mod verdict;
+pub mod wait;
 pub mod yielding;
 
 use tollgate_peers::sync;

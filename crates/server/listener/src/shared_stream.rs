@@ -235,6 +235,12 @@ impl SharedStream {
         written
     }
 
+    /// Returns whether [`Self::closed`] would resolve now. It makes no system call.
+    #[inline]
+    pub fn is_closed(&self) -> bool {
+        self.0.stream.try_io(Interest::PRIORITY, || Ok(())).is_ok()
+    }
+
     /// Waits until the peer closes its side or the connection fails, even if unread data remains.
     pub async fn closed(&self) {
         // `PRIORITY` interest wakes on a close, but not on ordinary data.

@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tollgate_listener::{Admission, Client, ClientIo, SharedStream, unless};
 use tollgate_telemetry::FrontError;
 
+use crate::departure::Departure;
 use crate::error::CommandError;
 use crate::executor::{Close, Executor};
 use crate::frames::Frames;
@@ -33,13 +34,19 @@ const STOP_INTERVAL: Duration = Duration::from_millis(5);
 /// Serves a client until the connection ends.
 pub(crate) async fn serve(port: &Resp, client: Client, id: u64) -> io::Result<()> {
     let (Client { io, socket, admission, stopping, .. }, api_service) = (client, &port.api_service);
-    let session = Session::new(api_service, &port.scripts, port.anonymous, id, socket.client_address());
+    let departure = Departure::new(&socket, &port.pauses);
+    let session = Session::new(api_service, &port.scripts, &departure, port.anonymous, id, socket.client_address());
     let mut executor = Executor::new(api_service, &socket, io, session);
     let close = if admission == Admission::Reserve {
         Close::Rejected(CommandError::new(FrontError::Unavailable, "ERR", &"max number of clients reached"))
     } else {
         let serving = pin!(serve_commands(port, &mut executor, &socket, &stopping));
-        let idle = pin!(idle_at_stop(&socket, stopping.clone()));
+        let idle = pin!(async {
+            tokio::select! {
+                () = idle_at_stop(&socket, stopping.clone()) => {}
+                never = departure.watch() => match never {},
+            }
+        });
         let serving = pin!(unless(serving, idle));
 
         // The replies of the commands in flight are incomplete, so none is sent.

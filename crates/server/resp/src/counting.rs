@@ -7,6 +7,7 @@ use futures::future::{BoxFuture, join_all};
 use smallvec::SmallVec;
 use tollgate_api_service::{ApiService, HeldBytes, NotDecided, RejectionReason};
 use tollgate_counters::{Reply, Syntax};
+use tollgate_node::Attempt;
 use tollgate_scripts::Digest;
 use tollgate_telemetry::{Front, FrontError};
 
@@ -17,7 +18,7 @@ use crate::plan::{Plan, Planned, SCRIPT_REPLY_BYTES, Source, Step};
 use crate::replies::Replies;
 use crate::scripts::Eval;
 use crate::session::Session;
-use crate::{introspection, token_buckets, windows};
+use crate::{abandoned, introspection, token_buckets, windows};
 
 /// Maximum steps of one connection in flight, and likewise reads of token buckets.
 const MAX_CONCURRENT: usize = 256;
@@ -65,8 +66,13 @@ impl<'a> Counting<'a> {
 
         // The batch before has counted the first command.
         self.api_service.telemetry().protocols().requests(Front::Resp, self.plan.commands.len() as u64 - 1);
-        let parts = self.run().await;
-        self.write(parts, replies);
+        let expiries = abandoned::expiries(&self.plan);
+        match self.run().await {
+            Ok(parts) => self.write(parts, replies),
+            Err(dropped) => {
+                Box::pin(abandoned::expire(self.api_service, self.session, &self.plan, &dropped, &expiries)).await
+            }
+        }
     }
 
     /// Plans the commands of a transaction, which must all join steps. Returns `false` if a step would be too large.
@@ -86,7 +92,7 @@ impl<'a> Counting<'a> {
     /// Fails as a whole if a step does, because some libraries ignore errors within the reply.
     pub(crate) async fn run_transaction(&mut self, replies: &mut Replies) -> Result<(), CommandError> {
         self.api_service.telemetry().protocols().requests(Front::Resp, self.plan.commands.len() as u64);
-        let parts = self.run().await;
+        let Ok(parts) = self.run().await else { return Ok(()) };
         if let Some(mut error) = parts.iter().find_map(|part| part.as_ref().err()).cloned() {
             if parts.iter().any(Result::is_ok) {
                 error.message += "; other commands of the transaction have run";
@@ -119,10 +125,11 @@ impl<'a> Counting<'a> {
         true
     }
 
-    async fn run(&mut self) -> PartReplies {
+    /// Fails with the positions of the failed steps if the client has abandoned them. It then gets no further replies.
+    async fn run(&mut self) -> Result<PartReplies, Vec<usize>> {
         let (api_service, session) = (self.api_service, self.session);
         if let Err(error) = api_service.admit_steps(self.plan.steps.len()) {
-            return std::iter::repeat_n(Err(error.into()), self.plan.parts.len()).collect();
+            return Ok(std::iter::repeat_n(Err(error.into()), self.plan.parts.len()).collect());
         }
 
         let mut steps: SmallVec<_, 1> = match self.plan.steps.as_mut_slice() {
@@ -133,11 +140,15 @@ impl<'a> Counting<'a> {
                 .into(),
         };
 
+        if steps.iter().any(|step| step.1.is_some()) && session.departure.is_abandoned(Attempt::Repeated) {
+            return Err((0..steps.len()).filter(|step| steps[*step].1.is_some()).collect());
+        }
+
         let mut parts: PartReplies = self.plan.parts.iter().map(|part| steps[part.step].next()).collect();
         if self.plan.parts.iter().zip(&parts).any(|(part, reply)| token_buckets::concern(part, reply)) {
             Box::pin(token_buckets::include(api_service, &session.buckets, &self.plan.parts, &mut parts)).await;
         }
-        parts
+        Ok(parts)
     }
 
     fn write(&mut self, parts: PartReplies, replies: &mut Replies) {
@@ -225,7 +236,8 @@ async fn run_step(api_service: &ApiService, session: &Session<'_>, step: &mut St
 
     let delete = calls.iter().position(windows::is_delete);
     let copy = delete.map(|position| (position, calls.clone()));
-    let calls = match (api_service.count(space, &step.names, calls).await, copy) {
+    let is_abandoned = |attempt| session.departure.is_abandoned(attempt);
+    let calls = match (api_service.count_unless(&is_abandoned, space, &step.names, calls).await, copy) {
         // A `DEL` fails only on a window of `INCREX`, and then no call has run.
         (Ok(replies), Some((delete, calls))) if matches!(replies.get(delete), Some(Reply::Error(_))) => calls,
         (Ok(replies), _) => return StepReplies(replies.into_iter(), None),
@@ -234,7 +246,7 @@ async fn run_step(api_service: &ApiService, session: &Session<'_>, step: &mut St
 
     let mut replies = Vec::new();
     let done: Result<(), NotDecided> =
-        Box::pin(windows::run(api_service, space, &step.names, &calls, &mut replies)).await;
+        Box::pin(windows::run(api_service, &is_abandoned, space, &step.names, &calls, &mut replies)).await;
     StepReplies(replies.into_iter(), done.err().map(Into::into))
 }
 

@@ -16,11 +16,11 @@ use crate::command::{Command, reported_name};
 use crate::counting::Counting;
 use crate::error::CommandError;
 use crate::frames::{Frames, Pending, TOO_MANY_BYTES, TOO_MANY_WORDS, Words};
-use crate::introspection;
 use crate::replies::Replies;
 use crate::session::Session;
 use crate::settle::settle;
 use crate::transaction::Transaction;
+use crate::{abandoned, introspection};
 
 /// Size at which replies are sent before the next command runs. This applies backpressure to a slow reader.
 const FLUSH_BYTES: usize = 16 << 10;
@@ -110,6 +110,7 @@ impl<'a> Executor<'a> {
 
     /// Sends the buffered replies.
     pub(crate) async fn flush(&mut self) -> io::Result<()> {
+        self.session.departure.end_command();
         self.io.write_all(&self.replies.bytes).await?;
         self.replies.bytes.clear();
         self.replies.bytes.shrink_to(2 * FLUSH_BYTES);
@@ -126,11 +127,15 @@ impl<'a> Executor<'a> {
 
     /// Runs the next batch of decisions, and the command that ends it, with those that join its step.
     async fn run_next(&mut self, pending: &mut Pending<'_>) -> Result<(), Close> {
-        let (api_service, count) = (self.api_service, pending.len());
+        let (api_service, count, now) = (self.api_service, pending.len(), Instant::now());
+        if !self.session.departure.begin_command(now) {
+            return Box::pin(abandoned::skip(api_service, &mut self.session, &mut self.transaction, pending)).await;
+        }
+
         let (frame, done) = match self.session.authorize() {
             Ok(permissions) if self.transaction.is_none() => {
                 let buckets = &mut self.session.buckets;
-                buckets.evict(Instant::now());
+                buckets.evict(now);
                 let mut batch = Batch::new(api_service, &permissions, count);
                 let unbatched = pending.find_map(|frame| Some((batch.push(buckets, frame.clone()).err()?, frame)));
                 api_service.telemetry().protocols().requests(Front::Resp, (count - pending.len()) as u64);

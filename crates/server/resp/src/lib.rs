@@ -6,12 +6,14 @@
 
 #![warn(missing_docs)]
 
+mod abandoned;
 mod acquire;
 mod arguments;
 mod batch;
 mod command;
 mod connection;
 mod counting;
+mod departure;
 mod error;
 mod executor;
 mod frames;
@@ -20,6 +22,7 @@ mod introspection;
 mod keyed;
 mod keyed_buckets;
 mod ordering;
+mod pauses;
 mod plan;
 mod replies;
 mod script_replica;
@@ -43,6 +46,7 @@ use tollgate_api_service::ApiService;
 use tollgate_auth::Scopes;
 use tollgate_listener::{Client, Protocol};
 
+use crate::pauses::Pauses;
 pub use crate::script_store::ScriptStore;
 use crate::scripts::Scripts;
 
@@ -53,13 +57,21 @@ pub struct Resp {
     scripts: Scripts,
     next_client_id: AtomicU64,
     is_unready: watch::Receiver<bool>,
+    pauses: Arc<Pauses>,
 }
 
 impl Resp {
     /// Creates a front end that passes its requests to `api_service`. Without `scripts`, it runs none.
     pub fn new(api_service: Arc<ApiService>, scripts: Option<ScriptStore>) -> Self {
         let (scripts, is_unready) = (Scripts::new(scripts), unready::watch(api_service.node()));
-        Self { api_service, anonymous: None, scripts, next_client_id: AtomicU64::new(1), is_unready }
+        Self {
+            api_service,
+            anonymous: None,
+            scripts,
+            next_client_id: AtomicU64::new(1),
+            is_unready,
+            pauses: Pauses::watch(),
+        }
     }
 
     /// Sets the scopes of clients without a token. With `None`, the node's setting applies.

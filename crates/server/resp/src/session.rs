@@ -11,6 +11,7 @@ use tollgate_listener::KeepIdle;
 use tollgate_telemetry::FrontError;
 
 use crate::arguments::{Keyword, integer, shown, unknown_subcommand};
+use crate::departure::Departure;
 use crate::error::CommandError;
 use crate::frames::Words;
 use crate::introspection::REDIS_VERSION;
@@ -28,6 +29,7 @@ pub(crate) const DATABASES: u8 = 16;
 pub(crate) struct Session<'a> {
     api_service: &'a Arc<ApiService>,
     pub(crate) scripts: &'a Scripts,
+    pub(crate) departure: &'a Departure<'a>,
     /// The scopes of clients without a token, if the port sets its own.
     anonymous: Option<Scopes>,
     id: u64,
@@ -57,6 +59,7 @@ impl<'a> Session<'a> {
     pub(crate) fn new(
         api_service: &'a Arc<ApiService>,
         scripts: &'a Scripts,
+        departure: &'a Departure<'a>,
         anonymous: Option<Scopes>,
         id: u64,
         address: IpAddr,
@@ -70,6 +73,7 @@ impl<'a> Session<'a> {
         Self {
             api_service,
             scripts,
+            departure,
             anonymous,
             id,
             address,

@@ -2,11 +2,13 @@
 
 use tollgate_api_service::{ApiService, KeySpace, KeyedKind, NotDecided};
 use tollgate_counters::{Call, Operation, Reply};
+use tollgate_node::IsAbandoned;
 
 /// Runs the calls of a step in several, and appends their replies until one fails. Each `DEL` runs alone, and resets
 /// the window of its key.
 pub(crate) async fn run(
     api_service: &ApiService,
+    is_abandoned: IsAbandoned<'_>,
     space: &KeySpace,
     names: &[&[u8]],
     calls: &[Call],
@@ -14,7 +16,7 @@ pub(crate) async fn run(
 ) -> Result<(), NotDecided> {
     let chunks: Vec<_> = calls.chunk_by(|first, second| !is_delete(first) && !is_delete(second)).collect();
     for calls in chunks {
-        let mut counted = api_service.count(space, names, calls.to_vec()).await?;
+        let mut counted = api_service.count_unless(is_abandoned, space, names, calls.to_vec()).await?;
 
         // A `DEL` fails only on a window.
         if let ([Call::Command(Operation::Delete(keys))], [reply @ Reply::Error(_)]) = (calls, counted.as_mut_slice()) {

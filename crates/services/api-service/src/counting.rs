@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use tollgate_api::FieldError;
 use tollgate_counters::{Call, CounterStep, Operation, Reply, StepKey, Window};
 use tollgate_limiter::Key;
-use tollgate_node::{AcquireError, encoded_bytes, turns};
+use tollgate_node::{AcquireError, IsAbandoned, Wait, encoded_bytes, turns};
 
 use crate::{ApiService, KeySpace, KeyedKind, KeyedUsage, NotDecided, Permissions};
 
@@ -66,9 +66,24 @@ impl ApiService {
     /// # Errors
     /// After [`AcquireError::OutcomeUnknown`], the step may have been applied. After any other error, it was not.
     pub async fn count(&self, space: &KeySpace, names: &[&[u8]], calls: Vec<Call>) -> Result<Vec<Reply>, NotDecided> {
+        self.count_unless(&|_| false, space, names, calls).await
+    }
+
+    /// Like [`ApiService::count`], for a caller that must await the outcome of an attempt even after its client has left.
+    ///
+    /// # Errors
+    /// Also fails, with [`AcquireError::Unavailable`], if the step is abandoned before a leader has run it.
+    pub async fn count_unless(
+        &self,
+        is_abandoned: IsAbandoned<'_>,
+        space: &KeySpace,
+        names: &[&[u8]],
+        calls: Vec<Call>,
+    ) -> Result<Vec<Reply>, NotDecided> {
         let step = self.check(step(space, names, calls))?;
         let started = Instant::now();
-        let replies = self.run_step(space, names, step, started + self.node.router().max_count_wait()).await;
+        let wait = Wait { until: started + self.node.router().max_count_wait(), is_abandoned };
+        let replies = self.run_step(space, names, step, wait).await;
         match &replies {
             Ok(_) => self.telemetry.counted(ENDPOINT, started.elapsed()),
             Err(error) => self.telemetry.refused(ENDPOINT, error),
@@ -83,11 +98,11 @@ impl ApiService {
         if !has_hash_tag(name) {
             return false;
         }
-        if !matches!(self.read_usage(space, KeyedKind::Counter, name, until).await, Ok(None)) {
+        if !matches!(self.read_usage(space, KeyedKind::Counter, name, until.into()).await, Ok(None)) {
             return false;
         }
         let Ok(step) = step(space, &[name], vec![Call::Command(Operation::Get(0))]) else { return false };
-        let replies = self.node.router().count(step, until).await;
+        let replies = self.node.router().count(step, until.into()).await;
         matches!(replies.as_deref(), Ok([Reply::Bulk(_)]))
     }
 
@@ -96,16 +111,16 @@ impl ApiService {
         space: &KeySpace,
         names: &[&[u8]],
         mut step: CounterStep,
-        until: Instant,
+        wait: Wait<'_>,
     ) -> Result<Vec<Reply>, AcquireError> {
         let router = self.node.router();
         if names.iter().any(|name| has_hash_tag(name)) {
-            let windows = names.iter().map(|name| self.distant_window(space, name, until));
+            let windows = names.iter().map(|name| self.distant_window(space, name, wait));
             for (key, window) in step.keys.iter_mut().zip(Box::pin(try_join_all(windows)).await?) {
                 key.distant_window = window;
             }
         }
-        router.count(step, until).await
+        router.count(step, wait).await
     }
 
     /// Returns a name's window if it is open and the name is tagged. This takes no commit.
@@ -113,12 +128,12 @@ impl ApiService {
         &self,
         space: &KeySpace,
         name: &[u8],
-        until: Instant,
+        wait: Wait<'_>,
     ) -> Result<Option<Window>, AcquireError> {
         if !has_hash_tag(name) {
             return Ok(None);
         }
-        Ok(match self.read_usage(space, KeyedKind::Counter, name, until).await? {
+        Ok(match self.read_usage(space, KeyedKind::Counter, name, wait).await? {
             Some(KeyedUsage::Counter { count, ttl_ns }) => {
                 Some(Window { count, ttl_ms: ttl_ns.cast_unsigned().div_ceil(1_000_000).cast_signed() })
             }

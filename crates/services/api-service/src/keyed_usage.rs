@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 
 use tokio::time::Instant;
 use tollgate_limiter::{Algorithm, Expiry, Limit, LimitName, MAX_UNITS, Pace, Quota};
-use tollgate_node::{AcquireError, InlineLimit};
+use tollgate_node::{AcquireError, InlineLimit, Wait};
 
 use crate::{ApiService, KeySpace, NotDecided};
 
@@ -67,7 +67,8 @@ impl ApiService {
         kind: KeyedKind,
         key: &[u8],
     ) -> Result<Option<KeyedUsage>, NotDecided> {
-        Ok(self.read_usage(space, kind, key, Instant::now() + self.node.router().max_count_wait()).await?)
+        let until = Instant::now() + self.node.router().max_count_wait();
+        Ok(self.read_usage(space, kind, key, until.into()).await?)
     }
 
     pub(crate) async fn read_usage(
@@ -75,10 +76,10 @@ impl ApiService {
         space: &KeySpace,
         kind: KeyedKind,
         key: &[u8],
-        until: Instant,
+        wait: Wait<'_>,
     ) -> Result<Option<KeyedUsage>, AcquireError> {
         let matched = space.bucket(kind.probe(), key, 0).to_matched();
-        let Some(status) = self.node.router().peek_until(&matched, until).await? else { return Ok(None) };
+        let Some(status) = self.node.router().peek_until(&matched, wait).await? else { return Ok(None) };
 
         let usage = match kind {
             KeyedKind::Counter => {

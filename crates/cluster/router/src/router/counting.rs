@@ -6,6 +6,7 @@
 //!
 //! - A step that writes is sent again only if no leader has run it.
 //! - No step is sent to a leader that seems lost, because the outcome of a write would be unknown.
+//! - No attempt starts once the step's client has abandoned it.
 //! - A step needs no lease, because it depends on no limit.
 //! - Without a quorum, a step fails. There is no local fallback.
 
@@ -22,6 +23,7 @@ use tollgate_shard::{CountFailure, ShardRequest, ShardResponse};
 use super::Router;
 use crate::leaders::shard_client::{LEADER_POLL_INTERVAL, ShardLocation};
 use crate::verdict::AcquireError;
+use crate::wait::{Attempt, Wait};
 
 /// How long a step waits for a leader on a local network. It outlasts several elections in a row.
 const MAX_WAIT: Duration = Duration::from_secs(10);
@@ -50,23 +52,23 @@ impl Router {
         self.shards.peers.timeouts().extend(MAX_WAIT, MAX_WAIT_ROUND_TRIPS)
     }
 
-    /// Has the shard's leader run a step, and returns its replies once it has committed. No attempt starts after
-    /// `until`. All nodes must support plain counters.
+    /// Has the shard's leader run a step, and returns its replies once it has committed. `wait` bounds its
+    /// attempts. All nodes must support plain counters.
     ///
     /// # Errors
     /// After [`AcquireError::OutcomeUnknown`], the step may have been applied. After any other error, it was not.
-    pub async fn count(&self, step: CounterStep, until: Instant) -> Result<Vec<Reply>, AcquireError> {
+    pub async fn count(&self, step: CounterStep, wait: Wait<'_>) -> Result<Vec<Reply>, AcquireError> {
         let shard = self.shards.shard(step.keys[0].key);
         debug_assert!(step.keys.iter().all(|key| self.shards.shard(key.key) == shard), "a step spans shards");
         let step = Arc::new(step);
-        self.retry(shard, until, || self.count_once(shard, &step)).await
+        self.retry(shard, wait, || self.count_once(shard, &step)).await
     }
 
     /// Like [`Router::peek`], but waits like a step. Returns `None` if the leader has no such bucket and no capacity for it.
     ///
     /// # Errors
-    /// Fails without a quorum, or at `until`.
-    pub async fn peek_until(&self, matched: &Matched, until: Instant) -> Result<Option<BucketStatus>, AcquireError> {
+    /// Fails without a quorum, or at the end of `wait`.
+    pub async fn peek_until(&self, matched: &Matched, wait: Wait<'_>) -> Result<Option<BucketStatus>, AcquireError> {
         let peek = || async {
             match self.peek(matched.clone()).await {
                 Ok(status) => status.map(Some).ok_or(NO_LEADER),
@@ -76,16 +78,19 @@ impl Router {
                 Err(error) => Err(Failure::Transient(error)),
             }
         };
-        self.retry(self.shards.shard(matched.bucket.key), until, peek).await
+        self.retry(self.shards.shard(matched.bucket.key), wait, peek).await
     }
 
-    /// Repeats an attempt while it fails transiently, the shard has a quorum, and `until` has not passed.
-    async fn retry<T, F>(&self, shard: ShardId, until: Instant, attempt: impl Fn() -> F) -> Result<T, AcquireError>
+    /// Repeats an attempt while it fails transiently, the shard has a quorum, and `wait` has not ended.
+    async fn retry<T, F>(&self, shard: ShardId, wait: Wait<'_>, attempt: impl Fn() -> F) -> Result<T, AcquireError>
     where
         F: Future<Output = Result<T, Failure>>,
     {
         let (mut waiting, mut backoff) = (None, LEADER_POLL_INTERVAL);
         loop {
+            if (wait.is_abandoned)(if waiting.is_none() { Attempt::First } else { Attempt::Repeated }) {
+                return Err(AcquireError::Unavailable);
+            }
             let error = match attempt().await {
                 Ok(result) => return Ok(result),
                 Err(Failure::Final(error)) => return Err(error),
@@ -93,7 +98,7 @@ impl Router {
             };
 
             let quorums = &self.shards.quorums;
-            if Instant::now() >= until || quorums.is_shard_absent(shard) || quorums.is_meta_absent() {
+            if Instant::now() >= wait.until || quorums.is_shard_absent(shard) || quorums.is_meta_absent() {
                 return Err(error);
             }
             if waiting.is_none() {

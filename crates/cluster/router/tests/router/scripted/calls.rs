@@ -86,7 +86,7 @@ impl Client {
                 let operation = if arguments.has("read") { Operation::get(0) } else { Operation::increment(0, 1) };
                 let keys = vec![StepKey { key: bucket().bucket.key, distant_window: None }];
                 let step = CounterStep { keys, tenant: None, calls: vec![Call::Command(operation)] };
-                format!("{:?}", router.count(step, Instant::now() + router.max_count_wait()).await)
+                format!("{:?}", router.count(step, (Instant::now() + router.max_count_wait()).into()).await)
             }
             "reset" => format!("{:?}", router.reset(&bucket()).await),
             "leader" => {

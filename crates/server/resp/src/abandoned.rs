@@ -1,0 +1,102 @@
+//! Drops the commands that a client has [abandoned](crate::departure), except those that set an expiry.
+//!
+//! Many limiters send `INCR`, and then `EXPIRE` if the reply is 1. The key would never expire if an abandoned `INCR` ran,
+//! and neither would it if an abandoned `EXPIRE` did not. A transaction is dropped as a whole.
+//!
+//! The client gets no further replies. One that still reads, as ioredis does, then repeats its commands on a new connection.
+
+use smallvec::SmallVec;
+use tollgate_api_service::{ApiService, NotDecided};
+use tollgate_counters::{Call, Operation, Syntax};
+use tollgate_node::AcquireError;
+
+use crate::command::Command;
+use crate::counting::{Counting, concurrently};
+use crate::executor::Close;
+use crate::frames::{Frames, Pending};
+use crate::plan::Plan;
+use crate::replies::Replies;
+use crate::session::Session;
+use crate::transaction::Transaction;
+
+/// Maximum times that an expiry is sent with an unknown outcome. Each takes the loss of a leader.
+const MAX_ATTEMPTS: usize = 4;
+
+/// The operations of a plan that set an expiry, each with the position of its step, in that order.
+type Expiries = SmallVec<(usize, Operation), 2>;
+
+/// Copies the expiries of a plan, because running it consumes its calls.
+pub(crate) fn expiries(plan: &Plan<'_>) -> Expiries {
+    let mut expiries = Expiries::new();
+    for (position, step) in plan.steps.iter().enumerate() {
+        for call in &step.calls {
+            if let Call::Command(operation @ Operation::Expire(..)) = call {
+                expiries.push((position, operation.clone()));
+            }
+        }
+    }
+    expiries
+}
+
+/// Runs the expiries of the steps at the ascending positions `dropped`.
+pub(crate) async fn expire(
+    api_service: &ApiService,
+    session: &Session<'_>,
+    plan: &Plan<'_>,
+    dropped: &[usize],
+    expiries: &Expiries,
+) {
+    let mut steps = Vec::new();
+    for step in expiries.chunk_by(|first, second| first.0 == second.0) {
+        if dropped.binary_search(&step[0].0).is_err() {
+            continue;
+        }
+        let names = &plan.steps[step[0].0].names[..];
+        let calls: Vec<_> = step.iter().map(|(_, operation)| Call::Command(operation.clone())).collect();
+        steps.push(run_expiries(api_service, session, names, calls));
+    }
+    concurrently(api_service, steps.into_iter()).await;
+}
+
+/// Repeats a step whose outcome is unknown, because its client cannot, and a second expiry does no harm. The metrics
+/// count a failure.
+async fn run_expiries(api_service: &ApiService, session: &Session<'_>, names: &[&[u8]], calls: Vec<Call>) {
+    for _ in 0..MAX_ATTEMPTS {
+        let counted = api_service.count(session.buckets.counters(), names, calls.clone()).await;
+        if !matches!(counted, Err(NotDecided::Refused(AcquireError::OutcomeUnknown))) {
+            return;
+        }
+    }
+}
+
+/// Takes the next command of an abandoned connection, and runs it only if it sets an expiry.
+///
+/// # Errors
+/// Ends the connection if the later expiries may be for other keys, or if the earlier ones have taken too long.
+pub(crate) async fn skip<'a>(
+    api_service: &'a ApiService,
+    session: &mut Session<'a>,
+    transaction: &mut Option<Transaction<'a>>,
+    pending: &mut Pending<'_>,
+) -> Result<(), Close> {
+    let Some(frame) = pending.next() else { return Ok(()) };
+    if session.authorize().is_err() || session.departure.abandoned_for() >= api_service.node().router().max_count_wait()
+    {
+        return Err(Close::Normal);
+    }
+
+    match Command::parse(&mut frame.clone()) {
+        Ok(Command::Counter(command)) if matches!(command.syntax, Syntax::Expire(_)) && transaction.is_none() => {
+            let (no_frames, mut held, mut unsent) =
+                (Frames::default(), api_service.in_flight().nothing(), Replies::default());
+            Counting::new(api_service, session)
+                .run_pipeline(frame, &mut no_frames.iter(&[]), &mut held, &mut unsent)
+                .await;
+        }
+        Ok(Command::Multi) => *transaction = Some(Transaction::new(api_service.in_flight())),
+        Ok(Command::Exec | Command::Discard) => *transaction = None,
+        Ok(Command::Select | Command::Auth | Command::Hello | Command::Quit) => return Err(Close::Normal),
+        Ok(_) | Err(_) => {}
+    }
+    Ok(())
+}
