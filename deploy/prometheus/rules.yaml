@@ -398,16 +398,20 @@ groups:
           description: The proxy either rejects its visitors or admits them without a limit.
           action: Give the proxy a valid token with the `acquire` scope.
 
-      # A series begins with its first rejections, which `increase` alone would miss.
+      # A series begins with its first rejections, which `increase` alone would miss. A reason that needs no token
+      # fires from the tenth rejection, which a port scanner does not reach.
       - alert: TollgateCommandRejected
         expr: |-
           sum by (job, command, reason, client, client_name, library, token) (
             (
-              tollgate_rejected_commands_total{reason!="unauthorized"}
+              tollgate_rejected_commands_total
               unless last_over_time(tollgate_rejected_commands_total[5m] offset 1m)
             )
-            or increase(tollgate_rejected_commands_total{reason!="unauthorized"}[1m])
+            or increase(tollgate_rejected_commands_total[1m])
           ) > 0
+          unless sum by (job, command, reason, client, client_name, library, token) (
+            tollgate_rejected_commands_total{reason=~"unauthorized|sentinel_name|tls_handshake|proxy_protocol|.+_port"}
+          ) < 10
         keep_firing_for: 1m
         labels: {severity: error, rule: command_rejected, signal: command_rejected}
         annotations:

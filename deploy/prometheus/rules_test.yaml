@@ -532,7 +532,7 @@ tests:
               action: Give the proxy a valid token with the `acquire` scope.
       - {eval_time: 240s, alertname: TollgateProxyRejected, exp_alerts: []}
 
-  - name: the first rejected commands fire, later ones fire again, and those of an unauthorized client do not
+  - name: the first rejected commands fire, later ones fire again, and a few of an unauthorized client do not
     interval: 5s
     input_series:
       - series: 'tollgate_rejected_commands_total{job="tollgate",instance="1",command="ZADD",reason="unsupported",client="10.0.0.7"}'
@@ -540,7 +540,7 @@ tests:
       - series: 'tollgate_rejected_commands_total{job="tollgate",instance="1",reason="unsupported",client="other"}'
         values: '0x80'
       - series: 'tollgate_rejected_commands_total{job="tollgate",instance="1",command="GET",reason="unauthorized",client="10.0.0.8"}'
-        values: '1+1x80'
+        values: '1+1x8 9x71'
     alert_rule_test:
       - {eval_time: 30s, alertname: TollgateCommandRejected, exp_alerts: []}
       - eval_time: 60s
@@ -555,6 +555,19 @@ tests:
               action: Run `tollgate doctor`, which names the cause and its remedy.
       - {eval_time: 240s, alertname: TollgateCommandRejected, exp_alerts: []}
       - {eval_time: 360s, alertname: TollgateCommandRejected, exp_alerts: *rejected_command}
+
+  - name: a wrong setting that needs no token fires from its tenth rejection
+    interval: 5s
+    input_series:
+      - series: 'tollgate_rejected_commands_total{job="tollgate",instance="1",command="CONNECT",reason="tls_on_plain_port",client="10.0.0.8"}'
+        values: '1+1x20'
+    promql_expr_test:
+      - eval_time: 30s
+        expr: count(ALERTS{alertname="TollgateCommandRejected"})
+        exp_samples: []
+      - eval_time: 60s
+        expr: count(ALERTS{alertname="TollgateCommandRejected"})
+        exp_samples: [{labels: '{}', value: 1}]
 
   - name: without any data only that nothing is scraped fires, after a minute
     interval: 5s

@@ -2,6 +2,7 @@
 
 mod comparison;
 mod scripts;
+mod sentinel;
 
 use std::process::Command;
 

@@ -1,5 +1,6 @@
 //! Tests how a node reports the Redis commands that it rejects: in its log, a metric, `doctor` and an alert.
 
+use std::net::TcpStream;
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -21,6 +22,15 @@ async fn series(node: &Node) -> Vec<String> {
     let metrics = node.metrics().await;
     let series = metrics.lines().filter_map(|line| line.strip_prefix("tollgate_rejected_commands_total"));
     series.filter(|line| !line.ends_with(" 0")).map(|line| line.replace('"', "")).collect()
+}
+
+/// Waits until the metric has counted exactly these rejections, once each. Each is the start of a series' labels.
+pub(crate) async fn until_reported(node: &Node, expected: &[&str]) {
+    until("the rejections are reported", DEADLINE, async || series(node).await.len() >= expected.len()).await;
+    let series = series(node).await;
+    let is_counted =
+        |labels| series.iter().any(|line| line.starts_with(&format!("{{command={labels},")) && line.ends_with(" 1"));
+    assert!(series.len() == expected.len() && expected.iter().all(is_counted), "{series:#?}");
 }
 
 /// Returns the problems that the check `redis_clients` finds.
@@ -102,12 +112,14 @@ async fn the_errors_that_working_clients_cause_are_not_reported() {
 }
 
 #[tokio::test]
-async fn an_unauthorized_client_is_reported_but_raises_no_alert() {
+async fn a_few_unauthorized_commands_are_reported_but_raise_no_alert() {
     let (node, mut stranger) = start("auth: {anonymous: [read]}");
-    stranger.pipeline(&["AUTH hunter2", "INCR a", "ZADD a 1 b"]);
+    stranger.pipeline(&["PING", "AUTH hunter2", "INCR a", "SUBSCRIBE news"]);
     let reported = series(&node).await;
     assert!(reported.len() == 3 && reported.iter().all(|series| series.contains("=unauthorized,")), "{reported:?}");
-    assert!(findings(&node).await.concat().contains("rejected AUTH from 127.0.0.1 1 time"));
+    let findings = findings(&node).await.concat();
+    let named = ["rejected AUTH from 127.0.0.1 1 time", "the password is wrong", "the password is missing"];
+    assert!(named.iter().all(|text| findings.contains(text)), "{findings}");
 
     // This alert shows that the stranger's earlier commands have been evaluated too.
     let socket = format!("unix:{}", node.home.data().join("admin.sock").display());
@@ -116,4 +128,50 @@ async fn an_unauthorized_client_is_reported_but_raises_no_alert() {
     RespClient::connect(&node.resp()).pipeline(&[&auth, "KEYS *"]);
     assert_eq!(Vec::from_iter(alerts(&node).await.iter().map(|labels| labels["command"].clone())), ["KEYS"]);
     assert!(!node.stop().1.contains("hunter2"));
+}
+
+#[tokio::test]
+async fn each_wrong_setting_is_reported_by_its_name_but_a_tcp_probe_is_not() {
+    let (node, mut client) = start("");
+    let (resp, http) = (node.resp(), node.url.trim_start_matches("http://").to_owned());
+    drop([&resp, &http].map(TcpStream::connect));
+    client.pipeline(&["SELECT 16", "CLUSTER SLOTS", "CLIENT SETINFO lib-name Lettuce", "CLUSTER NODES"]);
+    for (address, input) in [
+        (&http, "*1\r\n$4\r\nPING\r\n"),
+        (&resp, "GET /ready HTTP/1.1\r\n\r\n"),
+        (&resp, "PROXY TCP4 10.0.0.1 10.0.0.2 1 2\r\nINCR a\r\n"),
+    ] {
+        let mut client = RespClient::connect(address);
+        client.send(input);
+        std::io::read_to_string(client.socket()).expect("the node closes the connection");
+    }
+
+    let expected = [
+        "SELECT,reason=database",
+        "CLUSTER SLOTS,reason=cluster_client",
+        "CLUSTER NODES,reason=cluster_client",
+        "CONNECT,reason=redis_on_http_port",
+        "CONNECT,reason=http_on_redis_port",
+        "CONNECT,reason=proxy_protocol",
+    ];
+    until_reported(&node, &expected).await;
+    assert!(findings(&node).await.concat().contains("a load balancer sends the PROXY protocol"));
+}
+
+#[tokio::test]
+async fn a_sentinel_client_that_never_connects_to_a_master_raises_the_alert() {
+    let (node, mut client) = start("");
+    client.call("CLIENT SETINFO lib-name redis-py");
+    let mut master = RespClient::connect(&node.resp());
+    master.call("PING");
+    client.pipeline(&["SENTINEL MASTERS"; 20]);
+    assert_eq!(series(&node).await, [""; 0], "the client has a connection to the master");
+
+    master.call("QUIT");
+    drop(master);
+    let is_reported = async || client.call("SENTINEL MASTERS").is_array() && !series(&node).await.is_empty();
+    until("the client is reported", DEADLINE, is_reported).await;
+    client.pipeline(&["SENTINEL MASTERS"; 9]);
+    assert_eq!(alerts(&node).await[0]["reason"], "sentinel_name");
+    assert!(findings(&node).await.concat().contains("service name is not listed"));
 }

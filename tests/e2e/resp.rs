@@ -11,3 +11,5 @@ mod keys;
 mod keys_in_cluster;
 mod script;
 mod scripts;
+mod sentinel;
+mod tls;

@@ -23,7 +23,7 @@ async fn tokens_separate_tenants_and_are_checked_on_open_connections() {
         DEL k => -NOAUTH *
         SELECT 1 => -NOAUTH *
         MULTI => -NOAUTH *
-        HELLO 3 => -NOAUTH *
+        ROLE => -NOAUTH *
         AUTH {red}x => -WRONGPASS *
         AUTH {reader} => -NOPERM *
         AUTH {red} => OK

@@ -137,7 +137,7 @@ fn connection_commands_and_transactions_reply_as_redis_does() {
         CLIENT ID => 1
         SELECT 0 => OK
         CONFIG GET databases => {"databases":"16"}
-        COMMAND COUNT => 47
+        COMMAND COUNT => 53
         COMMAND INFO increx zadd => [["increx",-2,["write"],1,1,1,[],[],[],[]],null]
         COMMAND INFO get del => [["get",2,["readonly"],1,1,1,*],["del",-2,["write"],1,-1,1,*]]
         COMMAND INFO mget rename => [["mget",-2,["readonly"],1,-1,1,*],["rename",3,["write"],1,2,1,*]]

@@ -206,11 +206,14 @@ async fn unsupported_commands_are_reported_but_probes_and_the_errors_of_redis_ar
     };
     let script = "
         CLIENT SETNAME web => OK
-        CLIENT SETINFO LIB-NAME rails => OK
         CLIENT MAINT_NOTIFICATIONS ON => -ERR *
         READONLY => -ERR This instance has cluster support disabled
         CLUSTER NODES => -ERR *
+        CLIENT SETINFO LIB-NAME SE.Redis => OK
         SENTINEL MASTERS => -ERR *
+        CLUSTER SLOTS => -ERR *
+        SUBSCRIBE __Booksleeve_MasterChanged => -ERR *
+        CLIENT SETINFO LIB-NAME rails => OK
         DBSIZE => -ERR unknown command 'DBSIZE'*
         monitor => -ERR unknown command 'monitor'*
         CLIENT LIST => -ERR unknown subcommand 'LIST'*

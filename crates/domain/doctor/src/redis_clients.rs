@@ -21,7 +21,7 @@ pub(crate) fn check(facts: &Facts) -> DoctorCheck {
     // The most recent come first, so that a client that was fixed hides none that is still rejected.
     let idle_s = |nodes: &[(u64, &RejectionFacts)]| nodes.iter().map(|(_, facts)| facts.idle_s).min().unwrap_or(0);
     let mut reports = Vec::from_iter(reports);
-    reports.sort_by_key(|(rejected, nodes)| (rejected.reason == RejectionReason::Unauthorized, idle_s(nodes) / 60));
+    reports.sort_by_key(|(rejected, nodes)| (rejected.reason.needs_no_token(), idle_s(nodes) / 60));
 
     let mut findings = Findings::default();
     for (rejected, nodes) in reports.iter().take(MAX_FINDINGS) {
@@ -30,7 +30,7 @@ pub(crate) fn check(facts: &Facts) -> DoctorCheck {
             0 => "within the last minute".to_owned(),
             minutes => format!("{} ago", counted(minutes, "minute")),
         };
-        let (cause, remedy) = describe(rejected.reason);
+        let (cause, remedy) = describe(rejected);
         let problem = format!("rejected {rejected} {times}, most recently {latest}: {cause}");
         let advice = format!("The client may be admitting every request. {remedy} See docs/guides/redis-clients.md.");
         nodes.iter().for_each(|(id, _)| findings.add(Warning, Some(*id), &problem, &advice));
@@ -44,8 +44,9 @@ pub(crate) fn check(facts: &Facts) -> DoctorCheck {
 }
 
 /// Returns the cause and its remedy.
-fn describe(reason: RejectionReason) -> (&'static str, &'static str) {
-    match reason {
+fn describe(rejected: &RejectedCommand) -> (&'static str, &'static str) {
+    let set_password = "Set its password to a token with the scope `acquire`.";
+    match rejected.reason {
         RejectionReason::Unsupported => (
             "Tollgate does not support the command, an option or the value",
             "Give the limiter a store of its own, and use an algorithm that stores only numbers.",
@@ -65,8 +66,38 @@ fn describe(reason: RejectionReason) -> (&'static str, &'static str) {
         RejectionReason::NoRoom => {
             ("there is no capacity for a new key", "Raise `max_memory` or `max_buckets`, or give the keys an expiry.")
         }
-        RejectionReason::Unauthorized => {
-            ("the client is not authorized", "Set its password to a token with the scope `acquire`.")
+        RejectionReason::Unauthorized if matches!(&*rejected.command, "AUTH" | "HELLO") => {
+            ("the password is wrong, or its token lacks the scope", set_password)
         }
+        RejectionReason::Unauthorized => ("the password is missing, or its token does not allow this", set_password),
+        RejectionReason::ClusterClient => {
+            ("the client is in cluster mode", "Use its standalone mode or its Sentinel mode.")
+        }
+        RejectionReason::Database => ("the database does not exist", "Select a database from 0 to 15."),
+        RejectionReason::SentinelName => (
+            "the Sentinel client's service name is not listed, or it cannot reach the node's address",
+            "Add the name to `resp.sentinel_names`, or set `resp.advertise`.",
+        ),
+        RejectionReason::TlsOnPlainPort => {
+            ("the client uses TLS, but the Redis port does not", "Use `redis://`, or set `resp.tls`.")
+        }
+        RejectionReason::PlaintextOnTlsPort => (
+            "the Redis port requires TLS, but the client does not use it",
+            "Use `rediss://`, also for sentinels, or set `resp.plaintext`.",
+        ),
+        RejectionReason::TlsHandshake => (
+            "the TLS handshake failed",
+            "Check that each side trusts the other's certificate. The node's log has the error.",
+        ),
+        RejectionReason::RedisOnHttpPort => {
+            ("a Redis client uses the port for HTTP or gRPC", "Give it the port of `resp`.")
+        }
+        RejectionReason::HttpOnRedisPort => {
+            ("an HTTP client uses the Redis port", "Give it the port of `http`, also for health checks.")
+        }
+        RejectionReason::ProxyProtocol => (
+            "a load balancer sends the PROXY protocol",
+            "Turn that off, for example by removing HAProxy's `send-proxy`.",
+        ),
     }
 }

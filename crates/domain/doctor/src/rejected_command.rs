@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
 pub struct RejectedCommand {
     /// The cause.
+    #[serde(flatten)]
     pub reason: RejectionReason,
     /// The command's name, without arguments. Empty in the sum of all that a node had no capacity to list.
     pub command: String,
@@ -25,7 +26,7 @@ pub struct RejectedCommand {
 
 /// Why a command was rejected. No retry helps until the client or the cluster changes.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
-#[serde(rename_all = "snake_case")]
+#[serde(from = "WireReason", into = "WireReason")]
 pub enum RejectionReason {
     /// Tollgate lacks the command, one of its options, or the kind of value.
     Unsupported,
@@ -41,9 +42,90 @@ pub enum RejectionReason {
     NoRoom,
     /// The password is missing or wrong, or the token lacks the scope.
     Unauthorized,
+    /// The client is in Redis Cluster mode.
+    ClusterClient,
+    /// The client selects a database above 15.
+    Database,
+    /// A Sentinel client keeps asking for the masters, and connects to none.
+    SentinelName,
+    /// The client starts TLS on a Redis port that has none.
+    TlsOnPlainPort,
+    /// The client sends a command to a Redis port that requires TLS.
+    PlaintextOnTlsPort,
+    /// The TLS handshake on the Redis port has failed.
+    TlsHandshake,
+    /// A Redis client has connected to the port for HTTP or gRPC.
+    RedisOnHttpPort,
+    /// An HTTP client has connected to the Redis port.
+    HttpOnRedisPort,
+    /// A load balancer sends the PROXY protocol to the Redis port.
+    ProxyProtocol,
+}
+
+/// A reason as nodes exchange it. A release that does not know the precise name reads the general one.
+#[derive(Deserialize, Serialize)]
+struct WireReason {
+    /// A name that every release knows.
+    reason: String,
+    /// The precise name, which earlier releases neither send nor read.
+    #[serde(default)]
+    precise_reason: String,
+}
+
+impl From<RejectionReason> for WireReason {
+    fn from(reason: RejectionReason) -> Self {
+        let general = match reason {
+            _ if reason <= RejectionReason::Unauthorized => reason,
+            _ if reason.needs_no_token() => RejectionReason::Unauthorized,
+            _ => RejectionReason::Unsupported,
+        };
+        Self { reason: general.name().to_owned(), precise_reason: reason.name().to_owned() }
+    }
+}
+
+impl From<WireReason> for RejectionReason {
+    fn from(wire: WireReason) -> Self {
+        let find = |name: &str| Self::ALL.into_iter().find(|reason| reason.name() == name);
+        find(&wire.precise_reason).or_else(|| find(&wire.reason)).unwrap_or(Self::Unsupported)
+    }
 }
 
 impl RejectionReason {
+    /// All reasons. Every release knows those up to [`Self::Unauthorized`], so a new one goes last.
+    pub const ALL: [Self; 16] = [
+        Self::Unsupported,
+        Self::ScriptFailed,
+        Self::ScriptsDisabled,
+        Self::CrossSlot,
+        Self::WrongType,
+        Self::NoRoom,
+        Self::Unauthorized,
+        Self::ClusterClient,
+        Self::Database,
+        Self::SentinelName,
+        Self::TlsOnPlainPort,
+        Self::PlaintextOnTlsPort,
+        Self::TlsHandshake,
+        Self::RedisOnHttpPort,
+        Self::HttpOnRedisPort,
+        Self::ProxyProtocol,
+    ];
+
+    /// Returns whether anyone who reaches a port can cause this rejection.
+    pub fn needs_no_token(self) -> bool {
+        matches!(
+            self,
+            Self::Unauthorized
+                | Self::SentinelName
+                | Self::TlsOnPlainPort
+                | Self::PlaintextOnTlsPort
+                | Self::TlsHandshake
+                | Self::RedisOnHttpPort
+                | Self::HttpOnRedisPort
+                | Self::ProxyProtocol
+        )
+    }
+
     /// Returns the reason's name in logs, metrics and alerts.
     pub fn name(self) -> &'static str {
         match self {
@@ -54,6 +136,15 @@ impl RejectionReason {
             Self::WrongType => "wrong_type",
             Self::NoRoom => "no_room",
             Self::Unauthorized => "unauthorized",
+            Self::ClusterClient => "cluster_client",
+            Self::Database => "database",
+            Self::SentinelName => "sentinel_name",
+            Self::TlsOnPlainPort => "tls_on_plain_port",
+            Self::PlaintextOnTlsPort => "plaintext_on_tls_port",
+            Self::TlsHandshake => "tls_handshake",
+            Self::RedisOnHttpPort => "redis_on_http_port",
+            Self::HttpOnRedisPort => "http_on_redis_port",
+            Self::ProxyProtocol => "proxy_protocol",
         }
     }
 }

@@ -268,6 +268,26 @@ fn rejection(reason: RejectionReason, client: u8, count: u64, idle_s: u64) -> Re
 }
 
 #[test]
+fn earlier_and_later_releases_read_the_reason_of_a_rejection() {
+    let earlier = "unsupported script_failed scripts_disabled cross_slot wrong_type no_room unauthorized";
+    for reason in RejectionReason::ALL {
+        let mut sent = serde_json::to_value(rejection(reason, 1, 1, 0).rejected).expect("it serializes");
+        let read = |sent: &serde_json::Value| {
+            serde_json::from_value::<RejectedCommand>(sent.clone()).expect("it deserializes").reason
+        };
+        assert_eq!(read(&sent), reason);
+
+        sent["precise_reason"] = "of_a_later_release".into();
+        let general = read(&sent);
+        assert!(earlier.split(' ').any(|name| name == general.name() && sent["reason"] == name), "{sent}");
+        assert_eq!(general.needs_no_token(), reason.needs_no_token());
+
+        sent.as_object_mut().expect("it is an object").remove("precise_reason");
+        assert_eq!(read(&sent), general);
+    }
+}
+
+#[test]
 fn the_rejections_of_one_redis_client_are_summed_over_the_nodes() {
     let at = |node, count, idle_s| (node, vec![rejection(RejectionReason::CrossSlot, 7, count, idle_s)]);
     finds(

@@ -280,6 +280,6 @@ fn check_label(field: &str, name: Option<&str>) -> Result<(), FieldError> {
     Err(FieldError::new(field, format!("must be at most {MAX_LABEL_BYTES} ASCII letters, digits, `-`, `_` and `.`")))
 }
 
-fn check_reachable(field: &str, address: &Address) -> Result<(), FieldError> {
+pub(super) fn check_reachable(field: &str, address: &Address) -> Result<(), FieldError> {
     if address.port() == 0 { Err(FieldError::new(field, "must have a port other than 0")) } else { Ok(()) }
 }

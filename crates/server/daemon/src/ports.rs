@@ -8,11 +8,10 @@ use futures::FutureExt;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tollgate_api_service::ApiService;
-use tollgate_auth::Scopes;
 use tollgate_config::{Address, ClientPort, Config};
 use tollgate_http::Api;
 use tollgate_listener::{ConnectionTable, Listener, Port, Protocol, Tls};
-use tollgate_resp::{Resp, ScriptStore};
+use tollgate_resp::{Endpoint, Resp, ScriptStore, SentinelOptions};
 use tollgate_rls::Rls;
 use tollgate_telemetry::Telemetry;
 
@@ -45,7 +44,7 @@ pub(crate) struct Ports {
     pub(crate) addresses: Addresses,
     /// The optional ports, from when they are bound until the node has started.
     rls: Option<(Port, LoadedRules)>,
-    resp: Option<(Port, Option<Scopes>)>,
+    resp: Option<(Port, tollgate_config::Resp)>,
     /// The rate limit service, once its port is open.
     rls_service: Option<Arc<Rls>>,
     tls: PortCertificates,
@@ -69,7 +68,7 @@ impl Ports {
             None => None,
         };
         let resp = match &config.resp {
-            Some(resp) => Some((bind(&resp.address).await?, resp.auth.of_port())),
+            Some(resp) => Some((bind(&resp.address).await?, resp.clone())),
             None => None,
         };
 
@@ -97,11 +96,15 @@ impl Ports {
     ) -> Result<(Api, Option<RuleWatch>), ServeError> {
         // A node without a Redis port holds scripts too, for the restarts of those that have one.
         let scripts = ScriptStore::start(api_service).await;
-        if let Some((port, anonymous)) = self.resp.take() {
-            self.serve(
-                listen(port, self.tls.of("resp"))?,
-                Arc::new(Resp::new(Arc::clone(api_service), scripts).with_anonymous(anonymous)),
+        if let Some((port, config)) = self.resp.take() {
+            let endpoint = |address: Address| Endpoint { host: address.host().to_owned(), port: address.port() };
+            let (advertised, names) = (config.advertise.map(endpoint), config.sentinel_names);
+            let resp = Resp::new(
+                Arc::clone(api_service),
+                scripts,
+                SentinelOptions { bound: port.address(), advertised, names },
             );
+            self.serve(listen(port, self.tls.of("resp"))?, Arc::new(resp.with_anonymous(config.auth.of_port())));
         }
         let Some((port, rules)) = self.rls.take() else { return Ok((api, None)) };
         let (service, watch) = rules.start(api_service)?;

@@ -17,6 +17,16 @@ pub enum ClientIo {
     Tls(Box<TlsStream<SharedStream>>),
 }
 
+impl ClientIo {
+    /// Returns the host name that the client has sent in its TLS handshake, if any.
+    pub fn server_name(&self) -> Option<&str> {
+        match self {
+            Self::Plain(_) => None,
+            Self::Tls(stream) => stream.get_ref().1.server_name(),
+        }
+    }
+}
+
 impl AsyncRead for ClientIo {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {

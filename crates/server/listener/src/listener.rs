@@ -12,7 +12,7 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::watch;
 use tollgate_config::Connections;
 use tollgate_node::turns::Turns;
-use tollgate_telemetry::Telemetry;
+use tollgate_telemetry::{RejectedCommands, Telemetry};
 
 use crate::client_io::ClientIo;
 use crate::connection_table::{Admission, ConnectionTable};
@@ -21,6 +21,7 @@ use crate::interrupt::unless;
 use crate::protocol::{Client, Protocol};
 use crate::shared_stream::SharedStream;
 use crate::tls::Tls;
+use crate::wrong_settings::{Ended, Handshake};
 
 /// Length of the kernel's accept queue. With the default of 128, a burst makes clients wait a second to retry.
 const BACKLOG: u32 = 4_096;
@@ -80,6 +81,7 @@ impl Listener {
     ) -> BoxFuture<'static, ()> {
         let metrics = telemetry.connections(protocol.name());
         let handshake_failures = Arc::new(HandshakeFailures::new(protocol.name(), metrics.clone()));
+        let rejected = Arc::clone(telemetry.rejected_commands());
         Box::pin(async move {
             let stopping = watch::Sender::new(false);
             let permits = table.register_listener();
@@ -106,6 +108,7 @@ impl Listener {
                             bounds: table.bounds,
                             tls: self.tls.clone(),
                             handshake_failures: Arc::clone(&handshake_failures),
+                            rejected: Arc::clone(&rejected),
                             protocol: Arc::clone(&protocol),
                             stopping: stopping.subscribe(),
                             turns: Arc::clone(&table.turns),
@@ -138,6 +141,7 @@ struct Connection {
     bounds: Connections,
     tls: Option<Tls>,
     handshake_failures: Arc<HandshakeFailures>,
+    rejected: Arc<RejectedCommands>,
     protocol: Arc<dyn Protocol>,
     /// Becomes true at shutdown. The connection then closes after its current request.
     stopping: watch::Receiver<bool>,
@@ -154,21 +158,30 @@ impl Connection {
                 Admission::Reserve => tokio::time::sleep(RESERVE_DEADLINE).await,
             }
         };
-        match unless(pin!(self.converse()), pin!(timed_out)).await {
+        let mut handshake = if self.tls.is_some() { Handshake::Passed } else { Handshake::Absent };
+        match unless(pin!(self.converse(&mut handshake)), pin!(timed_out)).await {
             Some(Ok(())) => {}
             Some(Err(error)) => tracing::debug!(protocol, %error, "connection failed"),
             None => tracing::debug!(protocol, "connection closed: idle or write timeout"),
         }
+
+        if let Some(opening) = self.stream.opening() {
+            let (address, is_redis_port) = (self.stream.client_address(), self.protocol.is_redis());
+            Ended { address, opening, is_redis_port, handshake }.report(&self.rejected);
+        }
     }
 
-    async fn converse(&self) -> io::Result<()> {
+    async fn converse(&self, handshake: &mut Handshake) -> io::Result<()> {
         let (socket, mut stopping) = (self.stream.clone(), self.stopping.clone());
         let io = match &self.tls {
             None => ClientIo::Plain(socket.clone()),
             Some(tls) => tokio::select! {
                 accepted = Box::pin(tls.accept(&socket, self.protocol.alpn())) => {
-                    let report = |error: &io::Error| self.handshake_failures.report(socket.client_address(), error);
-                    let Some(io) = accepted.inspect_err(report)? else { return Ok(()) };
+                    if let Err(error) = &accepted {
+                        *handshake = Handshake::Failed;
+                        self.handshake_failures.report(socket.client_address(), error);
+                    }
+                    let Some(io) = accepted? else { return Ok(()) };
                     io
                 }
                 _ = stopping.wait_for(|stopping| *stopping) => return Ok(()),

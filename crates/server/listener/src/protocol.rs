@@ -16,6 +16,11 @@ pub trait Protocol: Send + Sync {
     /// The protocol's name in logs and metrics.
     fn name(&self) -> &'static str;
 
+    /// Returns whether the port is for Redis clients.
+    fn is_redis(&self) -> bool {
+        false
+    }
+
     /// The identifiers to offer in a TLS handshake (RFC 7301), most preferred first. May be empty.
     fn alpn(&self) -> &'static [&'static [u8]];
 

@@ -2,7 +2,7 @@
 #![expect(clippy::disallowed_types, reason = "this is where the server owns its connections")]
 
 use std::io::{self, IoSlice};
-use std::net::{IpAddr, Ipv4Addr, Shutdown};
+use std::net::{IpAddr, Ipv4Addr, Shutdown, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
@@ -15,6 +15,8 @@ use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 use tollgate_config::Connections;
+
+use crate::opening::Opening;
 
 /// Timeout for a request head, from its first byte. Detection takes up to twice as long.
 const HEAD_DEADLINE: Duration = Duration::from_secs(10);
@@ -46,6 +48,8 @@ struct Shared {
     blocked_us: AtomicU64,
     /// `None` if the idle timeout always applies.
     keep_idle: Mutex<Option<KeepIdle>>,
+    /// `None` until the client has sent something.
+    opening: Mutex<Option<Opening>>,
 }
 
 /// Keeps a connection from counting as idle.
@@ -78,6 +82,7 @@ impl SharedStream {
             used_us: AtomicU64::new(0),
             blocked_us: AtomicU64::new(0),
             keep_idle: Mutex::default(),
+            opening: Mutex::default(),
         }))
     }
 
@@ -85,6 +90,21 @@ impl SharedStream {
     #[inline]
     pub fn client_address(&self) -> IpAddr {
         self.0.client_address
+    }
+
+    /// Returns the address at which the client has reached this node, unless the system call fails.
+    pub fn local_address(&self) -> Option<SocketAddr> {
+        self.0.stream.local_addr().ok()
+    }
+
+    /// Returns the protocol that the client speaks, or `None` if it has sent nothing.
+    pub fn opening(&self) -> Option<Opening> {
+        *self.0.opening.lock()
+    }
+
+    /// Records the protocol inside TLS, which the stream cannot see.
+    pub fn set_opening(&self, opening: Opening) {
+        *self.0.opening.lock() = Some(opening);
     }
 
     /// Waits for data without consuming it. Returns false if the connection ends first.
@@ -286,6 +306,10 @@ impl AsyncRead for SharedStream {
         let read = ready!(self.poll_io(cx, TcpStream::poll_read_ready, |stream| read_some(stream, buffer)))?;
         debug_assert!(read <= buffer.filled().len(), "what was read is in the buffer");
         let phase = self.0.phase.load(Ordering::Relaxed);
+        if phase == IDLE && read > 0 {
+            let filled = buffer.filled();
+            self.0.opening.lock().get_or_insert_with(|| Opening::of(&filled[filled.len() - read..]));
+        }
         if phase & PHASE == IDLE {
             self.0.phase.store(phase | READING_HEAD, Ordering::Relaxed);
         }

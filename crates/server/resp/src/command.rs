@@ -36,6 +36,14 @@ pub(crate) enum Command {
     Describe,
     Config,
     Info,
+    Role,
+    Sentinel,
+    Subscribe {
+        is_pattern: bool,
+    },
+    Unsubscribe {
+        is_pattern: bool,
+    },
 }
 
 /// A command as `COMMAND` reports it.
@@ -53,7 +61,7 @@ const fn spec(command: Command, name: &'static str, arity: i64, summary: &'stati
 }
 
 /// The commands other than [`COUNTER_COMMANDS`], the most frequent first.
-static COMMANDS: [CommandSpec; 25] = [
+static COMMANDS: [CommandSpec; 31] = [
     spec(Command::Increx, "increx", -2, "Increments a window counter up to a bound."),
     spec(Command::CellThrottle, "cl.throttle", -1, "Charges a token bucket, as redis-cell does."),
     spec(Command::Throttle, "throttle", -5, "Charges a token bucket, as throttlecrab does."),
@@ -79,17 +87,23 @@ static COMMANDS: [CommandSpec; 25] = [
     spec(Command::Describe, "command", -1, "Describes the supported commands."),
     spec(Command::Config, "config", -2, "Returns the settings that Redis tools expect."),
     spec(Command::Info, "info", -1, "Returns information about the server."),
+    spec(Command::Role, "role", 1, "Returns the role of a master."),
+    spec(Command::Sentinel, "sentinel", -2, "Names a ready node as the master of a service."),
+    spec(Command::Subscribe { is_pattern: false }, "subscribe", -2, "Listens for a sentinel's events."),
+    spec(Command::Subscribe { is_pattern: true }, "psubscribe", -2, "Listens for a sentinel's events by pattern."),
+    spec(Command::Unsubscribe { is_pattern: false }, "unsubscribe", -1, "Stops listening for events."),
+    spec(Command::Unsubscribe { is_pattern: true }, "punsubscribe", -1, "Stops listening for patterns."),
 ];
 
 /// Commands that client libraries send while they connect, and whose errors they ignore: a name, and the start of the
-/// first argument. The last three are those of StackExchange.Redis.
+/// first argument. See also [`crate::libraries::needs_cluster`].
 const PROBES: [(&str, &str); 6] = [
     ("readonly", ""),
     ("readwrite", ""),
     ("cluster", "info"),
     ("cluster", "nodes"),
-    ("sentinel", "masters"),
-    ("subscribe", "__booksleeve_"),
+    ("cluster", "shards"),
+    ("cluster", "slots"),
 ];
 
 /// Commands that people send to inspect a server. No limiter does, so their errors are not reported to the operator.
@@ -121,6 +135,20 @@ impl Command {
         if fits { Ok(spec.command) } else { Err(wrong_arity(spec)) }
     }
 
+    /// Returns whether the command needs no token: it sets up a connection, or is for a sentinel.
+    pub(crate) fn is_open(self) -> bool {
+        matches!(
+            self,
+            Self::Auth
+                | Self::Hello
+                | Self::Quit
+                | Self::Client
+                | Self::Sentinel
+                | Self::Subscribe { .. }
+                | Self::Unsubscribe { .. }
+        )
+    }
+
     /// Returns whether the command can run among commands on counters without splitting their steps.
     pub(crate) fn joins_steps(self) -> bool {
         matches!(self, Self::Counter(_) | Self::Eval { .. } | Self::Ping | Self::Echo)
@@ -133,7 +161,9 @@ pub(crate) fn reported_name(mut frame: Words<'_>) -> Vec<u8> {
     let name = frame.next().unwrap_or_default();
     let is_named = |container: &str| container.as_bytes().eq_ignore_ascii_case(name);
     match frame.next() {
-        Some(subcommand) if ["client", "cluster", "command", "config", "script"].into_iter().any(is_named) => {
+        Some(subcommand)
+            if ["client", "cluster", "command", "config", "script", "sentinel"].into_iter().any(is_named) =>
+        {
             [name, subcommand].join(&b' ')
         }
         _ => name.to_vec(),

@@ -8,13 +8,14 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
-use tollgate_listener::{Admission, Client, ClientIo, SharedStream, unless};
+use tollgate_listener::{Admission, Client, ClientIo, Opening, SharedStream, unless};
 use tollgate_telemetry::FrontError;
 
 use crate::departure::Departure;
 use crate::error::CommandError;
 use crate::executor::{Close, Executor};
 use crate::frames::Frames;
+use crate::sentinel::SentinelClient;
 use crate::session::Session;
 use crate::{Resp, unready};
 
@@ -36,7 +37,8 @@ pub(crate) async fn serve(port: &Resp, client: Client, id: u64) -> io::Result<()
     let (Client { io, socket, admission, stopping, .. }, api_service) = (client, &port.api_service);
     let departure = Departure::new(&socket, &port.pauses);
     let session = Session::new(api_service, &port.scripts, &departure, port.anonymous, id, socket.client_address());
-    let mut executor = Executor::new(api_service, &socket, io, session);
+    let sentinel = SentinelClient::new(&port.sentinel, &socket, &io);
+    let mut executor = Executor::new(api_service, &socket, io, session, sentinel);
     let close = if admission == Admission::Reserve {
         Close::Rejected(CommandError::new(FrontError::Unavailable, "ERR", &"max number of clients reached"))
     } else {
@@ -73,10 +75,13 @@ async fn serve_commands(
 ) -> Result<Infallible, Close> {
     let (mut input, mut frames) = (Vec::with_capacity(INPUT_BYTES), Frames::default());
     let (mut held, mut deadline) = (api_service.in_flight().nothing(), None);
+    let mut is_first_read = true;
     socket.enable_keepalive();
     loop {
         socket.keep_idle(executor.keep_idle());
-        let read = if input.is_empty() {
+        let read = if input.is_empty() && executor.sentinel.is_subscribed() {
+            Box::pin(read_and_publish(executor, &mut input)).await
+        } else if input.is_empty() {
             executor.io.read_buf(&mut input).await
         } else {
             let deadline = *deadline.get_or_insert_with(|| Instant::now() + COMMAND_DEADLINE);
@@ -85,6 +90,10 @@ async fn serve_commands(
         };
         if read.map_err(Close::Broken)? == 0 {
             return Err(Close::Normal);
+        }
+
+        if std::mem::take(&mut is_first_read) {
+            check_opening(socket, &input)?;
         }
 
         socket.begin_answer();
@@ -111,6 +120,29 @@ async fn serve_commands(
             held.grow_to(4 * input.len()).map_err(|error| Close::Rejected(error.into()))?;
             input.reserve_exact(input.len());
         }
+    }
+}
+
+/// Rejects a client that speaks another protocol. The listener reports it when the connection ends.
+fn check_opening(socket: &SharedStream, input: &[u8]) -> Result<(), Close> {
+    let opening = Opening::of(input);
+    socket.set_opening(opening);
+    match opening {
+        Opening::Tls => Err(Close::protocol_error("this port does not use TLS")),
+        Opening::Proxy => Err(Close::protocol_error("this port does not accept the PROXY protocol")),
+        // The parser rejects HTTP at any position.
+        Opening::Http | Opening::Redis | Opening::Other => Ok(()),
+    }
+}
+
+/// Reads more input, and sends the messages of the connection's subscriptions meanwhile.
+async fn read_and_publish(executor: &mut Executor<'_>, input: &mut Vec<u8>) -> io::Result<usize> {
+    loop {
+        tokio::select! {
+            read = executor.io.read_buf(input) => return read,
+            () = executor.sentinel.announce_loss(&mut executor.replies) => {}
+        }
+        executor.flush().await?;
     }
 }
 

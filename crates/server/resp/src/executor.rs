@@ -2,11 +2,12 @@
 
 use std::io;
 use std::pin::pin;
+use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use tokio::io::AsyncWriteExt;
 use tokio::time::Instant;
-use tollgate_api_service::{ApiService, Permissions, unless_revoked};
+use tollgate_api_service::{ApiService, Permissions, RejectionReason, unless_revoked};
 use tollgate_listener::{ClientIo, KeepIdle, SharedStream, attend_decision};
 use tollgate_telemetry::Front;
 
@@ -17,6 +18,7 @@ use crate::counting::Counting;
 use crate::error::CommandError;
 use crate::frames::{Frames, Pending, TOO_MANY_BYTES, TOO_MANY_WORDS, Words};
 use crate::replies::Replies;
+use crate::sentinel::{NoMaster, SentinelClient};
 use crate::session::Session;
 use crate::settle::settle;
 use crate::transaction::Transaction;
@@ -31,6 +33,7 @@ pub(crate) struct Executor<'a> {
     socket: &'a SharedStream,
     pub(crate) io: ClientIo,
     pub(crate) session: Session<'a>,
+    pub(crate) sentinel: SentinelClient<'a>,
     pub(crate) replies: Replies,
     transaction: Option<Transaction<'a>>,
 }
@@ -75,14 +78,24 @@ impl<'a> Executor<'a> {
         socket: &'a SharedStream,
         io: ClientIo,
         session: Session<'a>,
+        sentinel: SentinelClient<'a>,
     ) -> Self {
-        Self { api_service, socket, io, session, replies: Replies::default(), transaction: None }
+        Self { api_service, socket, io, session, sentinel, replies: Replies::default(), transaction: None }
     }
 
     /// Returns the condition under which the connection outlasts the idle timeout. There is none within a transaction,
     /// because it holds memory of the shared pool.
     pub(crate) fn keep_idle(&self) -> Option<KeepIdle> {
-        if self.transaction.is_some() { None } else { self.session.keep_idle.clone() }
+        match self.transaction {
+            Some(_) => None,
+            None if self.sentinel.is_subscribed() => Some(Arc::new(|| true)),
+            None => self.session.keep_idle.clone(),
+        }
+    }
+
+    /// In RESP2, a client cannot tell a reply from the message of a subscription.
+    fn is_listening(&self) -> bool {
+        self.sentinel.is_subscribed() && !self.replies.is_resp3
     }
 
     /// Runs all complete commands in `input`, and returns their length in bytes.
@@ -133,7 +146,7 @@ impl<'a> Executor<'a> {
         }
 
         let (frame, done) = match self.session.authorize() {
-            Ok(permissions) if self.transaction.is_none() => {
+            Ok(permissions) if self.transaction.is_none() && !self.is_listening() => {
                 let buckets = &mut self.session.buckets;
                 buckets.evict(now);
                 let mut batch = Batch::new(api_service, &permissions, count);
@@ -208,7 +221,7 @@ impl<'a> Executor<'a> {
         Ok(())
     }
 
-    /// Handles a frame within a transaction, or from a caller without `access`.
+    /// Handles a frame within a transaction, on a listening connection, or from a caller without `access`.
     fn run_restricted<'b>(
         &'b mut self,
         access: Result<(), CommandError>,
@@ -217,15 +230,10 @@ impl<'a> Executor<'a> {
         Box::pin(async move {
             let mut words = frame.clone();
             let command = match (Command::parse(&mut words), &mut self.transaction) {
-                (Ok(command @ (Command::Auth | Command::Hello | Command::Quit)), None)
-                | (Ok(command @ (Command::Multi | Command::Exec | Command::Discard | Command::Quit)), Some(_)) => {
+                (parsed, None) => return self.run_open(access, parsed, words).await,
+                (Ok(command @ (Command::Multi | Command::Exec | Command::Discard | Command::Quit)), Some(_)) => {
                     Ok(command)
                 }
-                // Clients send `CLIENT SETINFO` while they connect, and ignore its error.
-                (Ok(Command::Client), None) => {
-                    access.map(|()| Command::Client).map_err(|error| CommandError { rejection: None, ..error })
-                }
-                (parsed, None) => access.and(parsed),
                 (Err(error), Some(_)) if error.message.starts_with("EXECABORT") => {
                     self.transaction = None;
                     Err(error)
@@ -244,6 +252,34 @@ impl<'a> Executor<'a> {
         })
     }
 
+    /// Runs a command that needs no token and may follow a subscription, as those for a sentinel do. Rejects any other.
+    async fn run_open(
+        &mut self,
+        access: Result<(), CommandError>,
+        parsed: Result<Command, CommandError>,
+        words: Words<'_>,
+    ) -> Result<(), Failure> {
+        self.api_service.telemetry().protocols().requests(Front::Resp, 1);
+        let is_denied = access.is_err();
+        let denial =
+            access.err().unwrap_or_else(|| CommandError::invalid("a subscribed connection cannot run this command"));
+        match parsed {
+            Ok(Command::Ping) if self.is_listening() => introspection::subscribed_ping(words, &mut self.replies),
+            Ok(Command::Ping) if self.sentinel.is_in_use() => self.replies.status("PONG"),
+            // Health checks send this without a password.
+            Ok(Command::Ping) => return Err(CommandError { rejection: None, ..denial }.into()),
+            Ok(command) if command.is_open() => match self.run_other(command, words).await {
+                // Only an authorized client may raise the alert with one command.
+                Err(Failure::Command(error)) if is_denied && error.rejection == Some(RejectionReason::Unsupported) => {
+                    return Err(denial.into());
+                }
+                done => done?,
+            },
+            Ok(_) | Err(_) => return Err(denial.into()),
+        }
+        Ok(())
+    }
+
     async fn run_other(&mut self, command: Command, words: Words<'_>) -> Result<(), Failure> {
         let replies = &mut self.replies;
         match command {
@@ -256,6 +292,13 @@ impl<'a> Executor<'a> {
             Command::Describe => introspection::command(words, replies)?,
             Command::Config => introspection::config(words, replies)?,
             Command::Info => introspection::info(&words, replies),
+            Command::Role => introspection::role(replies),
+            Command::Sentinel => {
+                let served = self.sentinel.command(&self.session, words, replies).await?;
+                served.map_err(|NoMaster| Failure::Close(Close::Normal))?;
+            }
+            Command::Subscribe { is_pattern } => self.sentinel.subscribe(is_pattern, words, replies).await?,
+            Command::Unsubscribe { is_pattern } => self.sentinel.unsubscribe(is_pattern, words, replies),
             Command::Multi => self.multi()?,
             Command::Exec => self.exec().await?,
             Command::Discard => self.discard()?,

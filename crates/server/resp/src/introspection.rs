@@ -21,6 +21,21 @@ pub(crate) fn ping(mut words: Words<'_>) -> Result<Reply, CommandError> {
     }
 }
 
+/// `PING` on a connection with a subscription, in RESP2.
+pub(crate) fn subscribed_ping(mut words: Words<'_>, replies: &mut Replies) {
+    replies.array(2);
+    replies.bulk(b"pong");
+    replies.bulk(words.next().unwrap_or_default());
+}
+
+/// `ROLE`: a master at offset 0, without replicas. Sentinel clients check it after they connect.
+pub(crate) fn role(replies: &mut Replies) {
+    replies.array(3);
+    replies.bulk(b"master");
+    replies.integer(0);
+    replies.array(0);
+}
+
 pub(crate) fn info(words: &Words<'_>, replies: &mut Replies) {
     let version = env!("CARGO_PKG_VERSION");
     let server = format!("redis_version:{REDIS_VERSION}\r\nredis_mode:standalone\r\ntollgate_version:{version}");

@@ -21,6 +21,7 @@ mod increx;
 mod introspection;
 mod keyed;
 mod keyed_buckets;
+mod libraries;
 mod ordering;
 mod pauses;
 mod plan;
@@ -28,6 +29,7 @@ mod replies;
 mod script_replica;
 mod script_store;
 mod scripts;
+mod sentinel;
 mod session;
 mod settle;
 mod throttle;
@@ -49,6 +51,8 @@ use tollgate_listener::{Client, Protocol};
 use crate::pauses::Pauses;
 pub use crate::script_store::ScriptStore;
 use crate::scripts::Scripts;
+use crate::sentinel::Sentinel;
+pub use crate::sentinel::{Endpoint, SentinelOptions};
 
 /// The Redis protocol front end of a node.
 pub struct Resp {
@@ -58,12 +62,14 @@ pub struct Resp {
     next_client_id: AtomicU64,
     is_unready: watch::Receiver<bool>,
     pauses: Arc<Pauses>,
+    sentinel: Sentinel,
 }
 
 impl Resp {
     /// Creates a front end that passes its requests to `api_service`. Without `scripts`, it runs none.
-    pub fn new(api_service: Arc<ApiService>, scripts: Option<ScriptStore>) -> Self {
+    pub fn new(api_service: Arc<ApiService>, scripts: Option<ScriptStore>, sentinel: SentinelOptions) -> Self {
         let (scripts, is_unready) = (Scripts::new(scripts), unready::watch(api_service.node()));
+        let sentinel = Sentinel::start(&api_service, sentinel, is_unready.clone());
         Self {
             api_service,
             anonymous: None,
@@ -71,6 +77,7 @@ impl Resp {
             next_client_id: AtomicU64::new(1),
             is_unready,
             pauses: Pauses::watch(),
+            sentinel,
         }
     }
 
@@ -84,6 +91,10 @@ impl Resp {
 impl Protocol for Resp {
     fn name(&self) -> &'static str {
         "resp"
+    }
+
+    fn is_redis(&self) -> bool {
+        true
     }
 
     fn alpn(&self) -> &'static [&'static [u8]] {

@@ -87,6 +87,11 @@ impl Replies {
         if self.is_resp3 { self.line(format!(",{text}").as_bytes()) } else { self.bulk(text.as_bytes()) }
     }
 
+    /// Starts a message of a subscription. The caller writes its elements.
+    pub(crate) fn push(&mut self, length: usize) {
+        self.number(if self.is_resp3 { b'>' } else { b'*' }, length as i64);
+    }
+
     /// Starts a set. The caller writes its members.
     pub(crate) fn set(&mut self, length: usize) {
         self.number(if self.is_resp3 { b'~' } else { b'*' }, length as i64);

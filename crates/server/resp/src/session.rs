@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use tokio::time::Instant;
-use tollgate_api_service::{AccessError, ApiService, Caller, Permissions, RedisClient};
+use tollgate_api_service::{AccessError, ApiService, Caller, Permissions, RedisClient, RejectionReason};
 use tollgate_auth::{Credential, Scope, Scopes};
 use tollgate_limiter::TenantId;
 use tollgate_listener::KeepIdle;
@@ -16,6 +16,7 @@ use crate::error::CommandError;
 use crate::frames::Words;
 use crate::introspection::REDIS_VERSION;
 use crate::keyed_buckets::KeyedBuckets;
+use crate::libraries;
 use crate::replies::Replies;
 use crate::scripts::Scripts;
 
@@ -120,11 +121,24 @@ impl<'a> Session<'a> {
     #[cold]
     pub(crate) fn reject(&self, command: &[u8], error: &CommandError, replies: &mut Replies) {
         replies.error(self.api_service, error);
-        if let Some(reason) = error.rejection {
-            let token = self.token_name.as_deref();
-            let client = RedisClient { address: self.address, name: &self.name, lib_name: &self.lib_name, token };
-            self.api_service.report_rejected(&shown(command), reason, &client);
+        let needs_cluster = command.split_at_checked("cluster ".len()).is_some_and(|(name, subcommand)| {
+            name.eq_ignore_ascii_case(b"cluster ") && libraries::needs_cluster(&self.lib_name, subcommand)
+        });
+        if let Some(reason) = error.rejection.or(needs_cluster.then_some(RejectionReason::ClusterClient)) {
+            self.report(command, reason);
         }
+    }
+
+    /// Reports a command to the operator, with what is known of its client.
+    pub(crate) fn report(&self, command: &[u8], reason: RejectionReason) {
+        let token = self.token_name.as_deref();
+        let client = RedisClient { address: self.address, name: &self.name, lib_name: &self.lib_name, token };
+        self.api_service.report_rejected(&shown(command), reason, &client);
+    }
+
+    /// The client's library from `CLIENT SETINFO lib-name`, or empty.
+    pub(crate) fn lib_name(&self) -> &[u8] {
+        &self.lib_name
     }
 
     fn permissions(&self, credential: Option<&str>) -> Result<Permissions, CommandError> {
@@ -187,10 +201,9 @@ impl<'a> Session<'a> {
             }
         }
 
-        match password {
-            Some(password) => self.authenticate(password)?,
-            // Some clients try `HELLO` before `AUTH`.
-            None => drop(self.authorize().map_err(|error| CommandError { rejection: None, ..error })?),
+        // Unlike Redis, this needs no password, because clients greet a sentinel without one.
+        if let Some(password) = password {
+            self.authenticate(password)?;
         }
         if let Some(name) = name {
             self.name = name;
@@ -252,7 +265,7 @@ fn database_index(word: &[u8]) -> Result<u8, CommandError> {
         return Err(CommandError::invalid(format!("value is out of range, value must between {min} and {max}")));
     }
     let database = u8::try_from(index).ok().filter(|database| *database < DATABASES);
-    database.ok_or_else(|| CommandError::invalid("DB index is out of range"))
+    database.ok_or_else(|| CommandError::invalid("DB index is out of range").reported_as(RejectionReason::Database))
 }
 
 fn client_name(name: &[u8]) -> Result<Vec<u8>, CommandError> {

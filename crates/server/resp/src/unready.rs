@@ -13,7 +13,7 @@ use tollgate_node::{Node, NotReady};
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long a node that reaches a majority must be unready. Commands wait through an election or a handover instead.
-const GRACE: Duration = Duration::from_secs(2);
+pub(crate) const GRACE: Duration = Duration::from_secs(2);
 
 /// Returns a channel that is true while the node should have no clients.
 pub(crate) fn watch(node: &Arc<Node>) -> watch::Receiver<bool> {

@@ -111,7 +111,7 @@ pub struct Telemetry {
     accounts: Mutex<Accounts>,
     jobs: JobMetrics,
     protocols: ProtocolMetrics,
-    rejected_commands: RejectedCommands,
+    rejected_commands: Arc<RejectedCommands>,
     rls: RlsMetrics,
     provider_limits: Arc<ProviderLimits>,
     stream: Stream,
@@ -187,7 +187,7 @@ impl Telemetry {
             accounts: Mutex::default(),
             jobs: JobMetrics::default(),
             protocols: ProtocolMetrics::new(&registry),
-            rejected_commands: RejectedCommands::default(),
+            rejected_commands: Arc::default(),
             rls: RlsMetrics::new(&registry, legacy_names),
             provider_limits: Arc::default(),
             stream: Stream::new(),
@@ -551,7 +551,7 @@ impl Telemetry {
     }
 
     /// Returns the recently rejected commands of Redis clients.
-    pub fn rejected_commands(&self) -> &RejectedCommands {
+    pub fn rejected_commands(&self) -> &Arc<RejectedCommands> {
         &self.rejected_commands
     }
 

@@ -24,6 +24,10 @@ const RETENTION: Duration = Duration::from_secs(3_600);
 /// the number of alerts.
 const REPLACEABLE_AFTER: Duration = Duration::from_secs(120);
 
+/// The count from which a row raises the alert although its client needs no token. A port scanner stays below it, and a
+/// limiter fails at each request.
+const MIN_COUNT_WITHOUT_TOKEN: u64 = 10;
+
 /// Minimum time between two log lines of one row.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -98,13 +102,14 @@ impl RejectedCommands {
         self.0.lock().iter().map(facts).collect()
     }
 
-    /// Removes the expired rows, and returns the counts since the last call for the alert. It omits unauthorized clients,
-    /// because anyone who reaches the port could raise the alert.
+    /// Removes the expired rows, and returns the counts since the last call for the alert.
     pub(super) fn take_sample(&self) -> Vec<(Labels, u64)> {
         let mut rows = self.0.lock();
         rows.retain(|_, row| row.latest.elapsed() < RETENTION);
 
-        let new = rows.iter_mut().filter(|(rejected, row)| is_authorized(rejected.reason) && row.count > row.sampled);
+        let new = rows.iter_mut().filter(|(rejected, row)| {
+            row.count > row.sampled && (!rejected.reason.needs_no_token() || row.count >= MIN_COUNT_WITHOUT_TOKEN)
+        });
         new.map(|(rejected, row)| {
             let labels = labels(rejected).into_iter().map(|(name, value)| (name.to_owned(), value));
             (labels.collect(), row.count - std::mem::replace(&mut row.sampled, row.count))
@@ -123,15 +128,11 @@ impl RejectedCommands {
     }
 }
 
-fn is_authorized(reason: RejectionReason) -> bool {
-    reason != RejectionReason::Unauthorized
-}
-
 /// Returns whether a new row fits, if necessary in place of the one that has been idle for longest.
 fn make_room(rows: &mut BTreeMap<RejectedCommand, Row>, reason: RejectionReason, now: Instant) -> bool {
     let rivals = rows
         .iter()
-        .filter(|(other, _)| other.address.is_some() && is_authorized(other.reason) == is_authorized(reason));
+        .filter(|(other, _)| other.address.is_some() && other.reason.needs_no_token() == reason.needs_no_token());
     if rivals.clone().count() < MAX_ROWS {
         return true;
     }

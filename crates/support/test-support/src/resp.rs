@@ -82,7 +82,7 @@ impl RespClient {
                 self.0.read_exact(&mut bytes)?;
                 String::from_utf8_lossy(&bytes[..length as usize]).into()
             }
-            ("*", Ok(length)) => (0..length).map(|_| self.try_reply()).collect::<io::Result<_>>()?,
+            ("*" | ">", Ok(length)) => (0..length).map(|_| self.try_reply()).collect::<io::Result<_>>()?,
             ("%", Ok(length)) => {
                 let entry = |_| Ok((self.try_reply()?.as_str().unwrap_or_default().to_owned(), self.try_reply()?));
                 Value::Object((0..length).map(entry).collect::<io::Result<_>>()?)

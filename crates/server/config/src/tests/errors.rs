@@ -68,6 +68,11 @@ fn conflicting_or_ineffective_listener_settings_are_rejected() {
         "rls.plaintext: must not be set together with the port's `tls`",
     );
     check_key("rls: {address: 'a:1', near_limit_ratio: 80}", "rls.near_limit_ratio: must be from 0 to 1");
+    check_key("resp: {address: 'a:1', advertise: 'b:0'}", "resp.advertise: must have a port other than 0");
+    check_key(
+        "resp: {address: 'a:1', sentinel_names: [a, 'b c']}",
+        "resp.sentinel_names[1]: must have 1 to 128 ASCII characters, without spaces",
+    );
     check_key("resp: a:1\nrls: a:1", "rls.address: must differ from `resp`");
     check_key("rls: {config: rules}", "rls.address: is missing");
     check_key("rls: {address: 'a:1', config: ''}", "rls.config: must be a file or directory");

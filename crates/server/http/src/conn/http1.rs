@@ -8,7 +8,7 @@ use bytes::BytesMut;
 use hyper::server::conn::http1;
 use hyper_util::rt::TokioIo;
 use tokio::sync::watch;
-use tollgate_listener::{Admission, SharedStream, unless};
+use tollgate_listener::{Admission, Opening, SharedStream, unless};
 
 use crate::Api;
 use crate::conn::cancelling_service::CancellingService;
@@ -47,6 +47,9 @@ impl Http1<'_> {
         let must_watch = |head: &[u8]| self.is_secure && may_wait(head);
         let ends_hyper = |head: &[u8]| fast_path.takes(head) || must_watch(head);
         while let Some((unserved, held)) = fast_path.serve(wire, received).await? {
+            if self.is_secure && self.socket.is_unused() {
+                self.socket.set_opening(Opening::of(&unserved));
+            }
             let may_return = !must_watch(&unserved);
             let mut heads =
                 CheckedHeads::new(unserved, Some(held), &mut *wire).within(fast_path.api_service.in_flight());
