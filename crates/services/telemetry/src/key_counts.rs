@@ -4,55 +4,37 @@
 //! buffers are reused.
 
 use std::borrow::Cow;
-use std::cmp::Reverse;
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::sync::atomic::{AtomicU64, Ordering};
 
-use parking_lot::Mutex;
 use tollgate_alerts::traffic::{TrafficKey, TrafficReport};
 use tollgate_limiter::{Grouping, Limit};
 use tollgate_node::{Request, VerdictView};
 
-use crate::denials::{append, sampled_weight};
+use crate::denials::append;
+use crate::key_sampling::{KeySampling, SampledBatch};
+use crate::key_table::KeyTable;
 use crate::packed_key::unpack;
-use crate::space_saving::SpaceSaving;
-use crate::striped::Striped;
-
-/// Keys per set of a table. Small sets keep the scan short and the locks uncontended.
-const SET_SIZE: usize = 8;
 
 /// Keys counted by requests, and by denials. Beyond these, the most frequent are retained.
 const KEYS: usize = 4_096;
 const DENIED_KEYS: usize = 512;
 
-/// A report lists the highest counts of a table, up to this fraction of its capacity.
-const REPORTED_ONE_IN: usize = 16;
-
-/// Decisions counted individually per stripe and report. The sampling rate then halves whenever their number doubles.
-const EXACT_DECISIONS: u64 = 2_048;
-
 /// The traffic by key since the last report.
 pub(super) struct KeyCounts {
-    decisions: Striped<AtomicU64>,
-    /// Varies the sampled positions between reports, so that periodic traffic is not sampled alike each time.
-    offset: AtomicU64,
-    requests: Table,
-    denials: Table,
+    sampling: KeySampling,
+    requests: KeyTable<TrafficKey>,
+    denials: KeyTable<TrafficKey>,
 }
 
 impl KeyCounts {
     pub(super) fn new() -> Self {
-        let (requests, denials) = (Table::new(KEYS), Table::new(DENIED_KEYS));
-        Self { decisions: Striped::default(), offset: AtomicU64::new(0), requests, denials }
+        Self { sampling: KeySampling::default(), requests: KeyTable::new(KEYS), denials: KeyTable::new(DENIED_KEYS) }
     }
 
     /// Returns the calling thread's handle for counting a batch of decisions.
     #[inline]
     pub(super) fn writer(&self) -> KeyWriter<'_> {
-        let stripe = self.decisions.mine();
-        let first = stripe.load(Ordering::Relaxed);
-        let offset = self.offset.load(Ordering::Relaxed);
-        KeyWriter { counts: self, stripe, offset, one_in: one_in(first), first, next: first }
+        KeyWriter { counts: self, batch: self.sampling.batch() }
     }
 
     #[cold]
@@ -66,86 +48,36 @@ impl KeyCounts {
             let mut twins =
                 earlier.filter(|other| other.limit.name == key.limit.name && other.limit.by == key.limit.by);
             if twins.clone().next().is_none() {
-                self.requests.offer(hash, weight, key);
+                self.requests.offer(hash, weight, |slot| key.write(slot));
             }
             if !decided.allowed && !key.limit.shadow && twins.all(|twin| twin.allowed || twin.limit.shadow) {
-                self.denials.offer(hash, weight, key);
+                self.denials.offer(hash, weight, |slot| key.write(slot));
             }
         }
     }
 
     /// Moves the counts into `report`.
     pub(super) fn take(&self, report: &mut TrafficReport) {
-        let decisions = self.decisions.iter().map(|count| count.swap(0, Ordering::Relaxed)).max().unwrap_or(0);
-        self.offset.fetch_add(decisions, Ordering::Relaxed);
+        let sampling_error = self.sampling.restart();
         (report.keys, report.error) = self.requests.take();
-        report.error = report.error.max(one_in(decisions) - 1);
+        report.error = report.error.max(sampling_error);
         (report.denied_keys, _) = self.denials.take();
     }
 }
 
-/// Numbers a batch of decisions locally, and updates the shared counter once, when it is dropped. Threads of one stripe
-/// can use the same numbers, which only shifts the sampled positions.
+/// Counts a batch of decisions.
 pub(super) struct KeyWriter<'a> {
     counts: &'a KeyCounts,
-    stripe: &'a AtomicU64,
-    offset: u64,
-    /// The inverse of the sampling rate for the whole batch.
-    one_in: u64,
-    first: u64,
-    next: u64,
+    batch: SampledBatch<'a>,
 }
 
 impl KeyWriter<'_> {
     #[inline]
-    pub(super) fn decided(&mut self, request: &Request<'_>, verdict: &VerdictView<'_>) {
-        let weight = sampled_weight(self.next.wrapping_add(self.offset), self.one_in);
-        self.next += 1;
+    pub(super) fn decided(&self, request: &Request<'_>, verdict: &VerdictView<'_>) {
+        let weight = self.batch.next_weight();
         if weight > 0 {
             self.counts.count(request, *verdict, weight);
         }
-    }
-}
-
-impl Drop for KeyWriter<'_> {
-    #[inline]
-    fn drop(&mut self) {
-        self.stripe.fetch_add(self.next - self.first, Ordering::Relaxed);
-    }
-}
-
-/// Returns the inverse of the sampling rate after this many decisions.
-#[inline]
-fn one_in(decisions: u64) -> u64 {
-    (decisions / EXACT_DECISIONS + 1).next_power_of_two()
-}
-
-/// Space-Saving summaries, of which a key's hash selects one.
-struct Table(Vec<Mutex<SpaceSaving<TrafficKey>>>);
-
-impl Table {
-    fn new(capacity: usize) -> Self {
-        Self((0..capacity / SET_SIZE).map(|_| Mutex::new(SpaceSaving::new(SET_SIZE))).collect())
-    }
-
-    fn offer(&self, hash: u64, weight: u64, key: RequestKey<'_>) {
-        self.0[(hash % self.0.len() as u64) as usize].lock().offer(hash, weight, |slot| key.write(slot));
-    }
-
-    /// Resets the table. Returns its highest counts, and the number that a count may lack.
-    fn take(&self) -> (Vec<(TrafficKey, u64)>, u64) {
-        let (mut counts, mut error) = (Vec::new(), 0);
-        for set in &self.0 {
-            let mut set = set.lock();
-            error = set.error().max(error);
-            counts.extend(set.reset().map(|(key, count)| (key.clone(), count)));
-        }
-
-        let reported = self.0.len() * SET_SIZE / REPORTED_ONE_IN;
-        counts.sort_by_key(|(_, count)| Reverse(*count));
-        let highest_omitted = counts.drain(reported.min(counts.len())..).next().map_or(0, |(_, count)| count);
-        counts.shrink_to_fit();
-        (counts, error.max(highest_omitted))
     }
 }
 
@@ -209,6 +141,7 @@ mod tests {
     use tollgate_node::{InlineLimit, LimitVerdict, Verdict};
 
     use super::*;
+    use crate::key_table::REPORTED_ONE_IN;
 
     fn limit(by: &[&str]) -> Limit {
         let by = by.iter().map(|label| (*label).to_owned()).collect();

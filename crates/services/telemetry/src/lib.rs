@@ -20,6 +20,8 @@ mod denials;
 mod history;
 mod jobs;
 mod key_counts;
+mod key_sampling;
+mod key_table;
 mod llm;
 mod metrics_actor;
 mod names;
@@ -249,7 +251,7 @@ impl Telemetry {
             series.tier(tier).decided(number, allowed, units);
         };
 
-        let (recorder, mut keys) = (self.recorder.writer(), self.keys.writer());
+        let (recorder, keys) = (self.recorder.writer(), self.keys.writer());
         let mut run: Option<(&str, _, u64, u64)> = None;
         for (request, verdict) in decided {
             let (endpoint, cost) = (request.endpoint, request.costs.requests());
