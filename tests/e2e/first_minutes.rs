@@ -87,6 +87,7 @@ const PATHS: &[&str] = &[
     "/v1/cluster/replication",
     "/v1/cluster/resume",
     "/v1/cluster/tokens",
+    "/v1/counter",
     "/v1/counters",
     "/v1/decisions",
     "/v1/doctor",

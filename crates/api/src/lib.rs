@@ -27,6 +27,7 @@ mod body;
 mod bucket;
 mod cluster;
 mod correction;
+mod counter_list;
 mod counters;
 mod doctor;
 mod explanation;
@@ -110,6 +111,7 @@ pub use cluster::{ClusterAnswer, NodeAnswer, NodeDuty, ShardAnswer, SurvivalAnsw
 pub use correction::{
     CorrectionAnswer, CorrectionRequest, CreditsAnswer, CreditsRequest, ReconcileAnswer, ReconcileRequest,
 };
+pub use counter_list::{CounterField, CounterList, CounterReading, CounterSteps};
 pub use counters::{
     CounterAction, CounterOperation, CounterResult, CountersAnswer, CountersRequest, MAX_COUNTER_OPERATIONS,
 };

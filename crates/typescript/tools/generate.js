@@ -11,7 +11,7 @@ const references = (value) =>
   [...JSON.stringify(value).matchAll(/#\/components\/schemas\/(\w+)/g)].map(([, name]) => name);
 
 // Iteration also visits the names that it adds.
-const names = new Set(ROUTES.flatMap((route) => references(paths[route])));
+const names = new Set(ROUTES.flatMap((route) => references(paths[route].post)));
 for (const name of names) {
   for (const other of references(components.schemas[name])) names.add(other);
 }

@@ -13,7 +13,7 @@ use super::script::{check, matches, start};
 /// Returns the number of steps that the node has run.
 async fn steps(node: &Node) -> u64 {
     let metrics = node.metrics().await;
-    let value = metrics.lines().find_map(|line| line.strip_prefix(r#"tollgate_requests_total{outcome="allowed"} "#));
+    let value = metrics.lines().find_map(|line| line.strip_prefix(r#"tollgate_requests_total{outcome="counted"} "#));
     value.and_then(|value| value.parse().ok()).expect("the metric exists")
 }
 

@@ -108,7 +108,7 @@ fn filters_by_token(path: &str) -> bool {
 fn checks_binding(path: &str) -> bool {
     path.starts_with("/v1/buckets")
         || path.starts_with("/v1/usage/")
-        || matches!(path, "/v1/activity" | "/v1/decisions")
+        || matches!(path, "/v1/activity" | "/v1/decisions" | "/v1/counters" | "/v1/counter")
 }
 
 /// Returns whether an `admin` request changes the cluster. The other requests affect only this node, and must work

@@ -3,6 +3,7 @@
 //! A request surveys all members, and the rendered response is cached for about a second. Without requests, nothing is
 //! gathered.
 
+pub(crate) mod busiest_counters;
 pub(crate) mod history;
 pub(crate) mod lanes;
 mod merge;
@@ -24,10 +25,11 @@ type Reporter = fn(&LlmProxy, &[u8], &'static str) -> Option<Vec<u8>>;
 
 /// Starts replying to the members' surveys, and returns the state of the routes. `scheme` is that of this node's URL.
 pub(crate) fn start(llm: &Arc<LlmProxy>, scheme: &'static str) -> ClusterStats {
-    let reporters: [(_, Reporter); 7] = [
+    let reporters: [(_, Reporter); 8] = [
         (node_report::TOPIC, |llm, _, scheme| Some(encode(&NodeReport::of(llm.api_service(), scheme)))),
         (history::TOPIC, |llm, request, _| history::report(llm.api_service(), request)),
         (lanes::TOPIC, |llm, _, _| Some(lanes::report(llm.api_service()))),
+        (busiest_counters::TOPIC, |llm, _, _| Some(encode(&llm.api_service().telemetry().counter_traffic().report()))),
         (crate::llm::stats::TOPIC, |llm, _, _| crate::llm::stats::report(llm)),
         (PROXIES_TOPIC, |llm, _, _| serde_json::to_vec(&llm.api_service().telemetry().client_addresses().facts()).ok()),
         (REJECTIONS_TOPIC, |llm, _, _| {

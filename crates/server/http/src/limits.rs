@@ -8,6 +8,8 @@ pub(crate) mod batches;
 pub(crate) mod bucket_list;
 pub(crate) mod buckets;
 pub(crate) mod corrections;
+pub(crate) mod counter_admin;
+mod counter_query;
 pub(crate) mod counters;
 pub(crate) mod deciding;
 pub(crate) mod definitions;

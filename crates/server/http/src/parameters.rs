@@ -35,6 +35,13 @@ impl Parameters {
         Ok(Self(parameters))
     }
 
+    /// Removes the parameters such as `label.user=42`, and returns their labels.
+    pub(crate) fn take_labels(&mut self) -> BTreeMap<String, String> {
+        const START: &str = "label.";
+        let labels = self.0.extract_if(.., |name, _| name.starts_with(START));
+        labels.map(|(name, value)| (name[START.len()..].to_owned(), value)).collect()
+    }
+
     /// Returns the values of the named parameters. Fails if the query has any other.
     pub(crate) fn only<const N: usize>(mut self, names: [&str; N]) -> Result<[Option<String>; N], ProblemResponse> {
         let values = names.map(|name| self.0.remove(name));

@@ -16,8 +16,8 @@ use crate::cluster_stats::{history, lanes, overview};
 use crate::console::session;
 use crate::erased::{documented, erased};
 use crate::limits::{
-    acquire, activity, batches, bucket_list, buckets, corrections, counters, definitions, explain, mode, pipeline,
-    replay, review, search, settle, size_bounds, stats, sync, usage,
+    acquire, activity, batches, bucket_list, buckets, corrections, counter_admin, counters, definitions, explain, mode,
+    pipeline, replay, review, search, settle, size_bounds, stats, sync, usage,
 };
 use crate::llm::call_paths::missing_root;
 use crate::llm::{budget, keys, neutral_call, prices, programs, providers, spend, stats as llm_stats};
@@ -63,6 +63,9 @@ documented! {
         patch "/v1/buckets/{limit}" => corrections::correct,
         post "/v1/buckets/{limit}/credits" => corrections::grant_credits,
         post "/v1/buckets/{limit}/reconcile" => corrections::reconcile,
+        get "/v1/counters" => counter_admin::list,
+        get "/v1/counter" => counter_admin::get,
+        delete "/v1/counter" => counter_admin::delete,
         get "/v1/usage/{limit}" => usage::get,
         get "/v1/cluster" => cluster::get,
         post "/v1/cluster/nodes" => cluster::add,

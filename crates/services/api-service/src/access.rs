@@ -209,6 +209,10 @@ impl Permissions {
         self.token.as_deref()
     }
 
+    pub(crate) fn shared_token(&self) -> Option<Arc<Token>> {
+        self.token.clone()
+    }
+
     /// Returns the name of the caller's token, if any.
     pub fn token_name(&self) -> Option<&str> {
         self.token.as_ref().map(|token| token.name.as_str())

@@ -10,10 +10,10 @@ use tollgate_counters::{Call, CounterStep, Operation, Reply, StepKey, Window};
 use tollgate_limiter::Key;
 use tollgate_node::{AcquireError, IsAbandoned, Wait, encoded_bytes, turns};
 
-use crate::{ApiService, KeySpace, KeyedKind, KeyedUsage, NotDecided, Permissions};
+use crate::{ApiService, KeySpace, KeyedKind, NotDecided, Permissions};
 
-/// The endpoint under which the metrics count steps.
-const ENDPOINT: &str = "counter";
+/// The namespace of counters and `INCREX`. It is part of stored keys, so it must never change.
+pub(crate) const NAMESPACE: &str = "increx";
 
 /// Maximum size of a step with its scripts. It must fit into a frame between nodes, beside other requests.
 const MAX_STEP_BYTES: usize = 4 << 20;
@@ -36,8 +36,7 @@ pub fn has_hash_tag(name: &[u8]) -> bool {
 impl KeySpace {
     /// Creates the caller's key space for counters and `INCREX`.
     pub fn of_counters(permissions: &Permissions) -> Self {
-        // The namespace is part of stored keys, so it must never change.
-        Self::new(permissions, "increx")
+        Self::new(permissions, NAMESPACE)
     }
 
     /// Returns the key of a counter. Names with the same [`hash_tag`] are in one shard.
@@ -54,7 +53,7 @@ impl ApiService {
     /// Fails if the node is overloaded.
     pub fn admit_steps(&self, steps: usize) -> Result<(), NotDecided> {
         let Err(error) = turns::check_delay().map_err(AcquireError::from) else { return Ok(()) };
-        (0..steps).for_each(|_| self.telemetry.refused(ENDPOINT, &error));
+        (0..steps).for_each(|_| self.telemetry.step_failed(&error));
         Err(error.into())
     }
 
@@ -81,12 +80,13 @@ impl ApiService {
         calls: Vec<Call>,
     ) -> Result<Vec<Reply>, NotDecided> {
         let step = self.check(step(space, names, calls))?;
+        self.record_commands(space, names, &step);
         let started = Instant::now();
         let wait = Wait { until: started + self.node.router().max_count_wait(), is_abandoned };
         let replies = self.run_step(space, names, step, wait).await;
         match &replies {
-            Ok(_) => self.telemetry.counted(ENDPOINT, started.elapsed()),
-            Err(error) => self.telemetry.refused(ENDPOINT, error),
+            Ok(_) => self.telemetry.step_completed(started.elapsed()),
+            Err(error) => self.telemetry.step_failed(error),
         }
         Ok(replies?)
     }
@@ -133,12 +133,7 @@ impl ApiService {
         if !has_hash_tag(name) {
             return Ok(None);
         }
-        Ok(match self.read_usage(space, KeyedKind::Counter, name, wait).await? {
-            Some(KeyedUsage::Counter { count, ttl_ns }) => {
-                Some(Window { count, ttl_ms: ttl_ns.cast_unsigned().div_ceil(1_000_000).cast_signed() })
-            }
-            Some(KeyedUsage::TokenBucket) | None => None,
-        })
+        self.open_window(space.name_hash(name), wait).await
     }
 }
 

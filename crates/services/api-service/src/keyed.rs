@@ -1,9 +1,11 @@
 //! Builds keyed requests, for protocols whose clients name buckets by opaque keys.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
 use tollgate_api::FieldError;
+use tollgate_auth::Token;
 use tollgate_limiter::{Costs, Limit, TenantId};
 use tollgate_node::{InlineLimit, KeyedBucket, Request};
 
@@ -22,7 +24,10 @@ const PARTITION_CONTEXT: &str = "tollgate key space partition 1";
 #[derive(Clone, Debug)]
 pub struct KeySpace {
     namespace: &'static str,
-    prefix: Box<str>,
+    pub(crate) prefix: Box<str>,
+    /// The caller's token, and the number of the partition. Reports need them, and `hash_key` does not reveal them.
+    pub(crate) token: Option<Arc<Token>>,
+    pub(crate) partition: u8,
     pub(crate) tenant: Option<TenantId>,
     hash_key: [u8; blake3::KEY_LEN],
 }
@@ -45,7 +50,8 @@ impl KeySpace {
         for part in [HASH_CONTEXT, namespace, prefix].into_iter().chain(labels) {
             hasher.update(&(part.len() as u64).to_le_bytes()).update(part.as_bytes());
         }
-        Self { namespace, prefix: prefix.into(), tenant: permissions.tenant(), hash_key: hasher.finalize().into() }
+        let (token, tenant) = (permissions.shared_token(), permissions.tenant());
+        Self { namespace, prefix: prefix.into(), token, partition: 0, tenant, hash_key: hasher.finalize().into() }
     }
 
     /// Returns the tenant of the caller, if its token is bound.
@@ -60,16 +66,21 @@ impl KeySpace {
             return self;
         }
         let mut hasher = blake3::Hasher::new_derive_key(PARTITION_CONTEXT);
-        Self { hash_key: hasher.update(&self.hash_key).update(&[number]).finalize().into(), ..self }
+        Self { hash_key: hasher.update(&self.hash_key).update(&[number]).finalize().into(), partition: number, ..self }
     }
 
     /// Names a bucket. A key has one bucket for each kind of algorithm and length of window. Its usage survives any
     /// other change of the limit, such as its name, rate, burst or shadow mode.
     #[inline]
     pub fn bucket<'a>(&self, limit: &'a InlineLimit, key: &[u8], cost: u64) -> KeyedBucket<'a> {
+        KeyedBucket::new(limit, self.name_hash(key), cost)
+    }
+
+    /// Returns the hash from which all buckets of a key derive.
+    #[inline]
+    pub(crate) fn name_hash(&self, key: &[u8]) -> u128 {
         let hash = blake3::keyed_hash(&self.hash_key, key);
-        let bits = hash.as_bytes().first_chunk().expect("a hash has 32 bytes");
-        KeyedBucket::new(limit, u128::from_le_bytes(*bits), cost)
+        u128::from_le_bytes(*hash.as_bytes().first_chunk().expect("a hash has 32 bytes"))
     }
 
     /// Builds a request for [`ApiService::acquire_each`] that charges all of `buckets` or none. Its verdict lists the

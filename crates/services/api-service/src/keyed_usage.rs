@@ -6,8 +6,9 @@
 use std::sync::LazyLock;
 
 use tokio::time::Instant;
+use tollgate_counters::Window;
 use tollgate_limiter::{Algorithm, Expiry, Limit, LimitName, MAX_UNITS, Pace, Quota};
-use tollgate_node::{AcquireError, InlineLimit, Wait};
+use tollgate_node::{AcquireError, InlineLimit, KeyedBucket, Wait};
 
 use crate::{ApiService, KeySpace, NotDecided};
 
@@ -78,7 +79,26 @@ impl ApiService {
         key: &[u8],
         wait: Wait<'_>,
     ) -> Result<Option<KeyedUsage>, AcquireError> {
-        let matched = space.bucket(kind.probe(), key, 0).to_matched();
+        self.read_usage_at(kind, space.name_hash(key), wait).await
+    }
+
+    /// Returns the `INCREX` window of the name with this hash, if it is open. This takes no commit.
+    pub(crate) async fn open_window(&self, name_hash: u128, wait: Wait<'_>) -> Result<Option<Window>, AcquireError> {
+        Ok(match self.read_usage_at(KeyedKind::Counter, name_hash, wait).await? {
+            Some(KeyedUsage::Counter { count, ttl_ns }) => {
+                Some(Window { count, ttl_ms: ttl_ns.cast_unsigned().div_ceil(1_000_000).cast_signed() })
+            }
+            Some(KeyedUsage::TokenBucket) | None => None,
+        })
+    }
+
+    async fn read_usage_at(
+        &self,
+        kind: KeyedKind,
+        name_hash: u128,
+        wait: Wait<'_>,
+    ) -> Result<Option<KeyedUsage>, AcquireError> {
+        let matched = KeyedBucket::new(kind.probe(), name_hash, 0).to_matched();
         let Some(status) = self.node.router().peek_until(&matched, wait).await? else { return Ok(None) };
 
         let usage = match kind {

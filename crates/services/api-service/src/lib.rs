@@ -7,6 +7,8 @@
 
 mod access;
 mod batches;
+mod counter_admin;
+mod counter_names;
 mod counting;
 mod explain;
 mod guards;
@@ -49,6 +51,8 @@ use crate::inline_shapes::InlineShapes;
 
 pub use access::{AccessControl, AccessError, Caller, Permissions, TOKEN_LABEL, shown_label, unless_revoked};
 pub use batches::{BatchNotDecided, NotReported};
+pub use counter_admin::{CounterContents, DATABASES, deleted_counter};
+pub use counter_names::redis_counter;
 pub use counting::{has_hash_tag, hash_tag};
 pub use import::{ImportError, RedisImport};
 pub use joining::{JoinTokenError, JoinTokens};
@@ -60,7 +64,7 @@ pub use observer::{Decided, DecisionObserver};
 pub use providers::{ProviderError, ProviderSecrets};
 pub use secret_store::{SecretError, SecretStore};
 pub use shared::{SharedDecision, SharedLimits, SharedUnits};
-pub use tallies::TallyOutcome;
+pub use tallies::{TallyOutcome, http_counter};
 pub use tollgate_node::KeyedBucket;
 pub use tollgate_telemetry::{RedisClient, RejectionReason};
 

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tollgate_api::{CounterAction, CounterOperation, CountersRequest, FieldError};
+use tollgate_api::{CounterAction, CounterOperation, CountersRequest, FieldError, Labels};
 use tollgate_counters::{Call, Excess, Tallied, Tally};
 use tollgate_limiter::{Algorithm, BucketStatus, Costs, Limit, LimitName, Quota, ShardId};
 use tollgate_node::{InlineLimit, LimitVerdict, Request, Verdict, join_all_yielding};
+use tollgate_telemetry::{CounterName, ShownCounter};
 
 use crate::{ApiService, KeySpace, NotDecided, Permissions};
 
@@ -30,7 +31,13 @@ impl ApiService {
         let space = &KeySpace::within(permissions, NAMESPACE, &request.prefix, []);
         let mut counters = BTreeMap::<_, Vec<usize>>::new();
         for (place, operation) in request.operations.iter().enumerate() {
-            counters.entry(name_of(operation)).or_default().push(place);
+            let (endpoint, labels) = (&*operation.endpoint, &operation.labels);
+            let name = name_of(endpoint, labels);
+            self.telemetry.counter_traffic().writer().command(
+                || space.counter_key(name.as_bytes()),
+                |slot| write_name(space, &name, (endpoint, labels), slot),
+            );
+            counters.entry(name).or_default().push(place);
         }
 
         let step = |(name, places): (String, Vec<usize>)| async move {
@@ -102,11 +109,27 @@ impl ApiService {
     }
 }
 
+/// Returns the counter of the HTTP API with this prefix, endpoint and labels, as the caller would name it.
+pub fn http_counter(permissions: &Permissions, prefix: &str, endpoint: &str, labels: &Labels<'_>) -> ShownCounter {
+    let (space, mut slot) = (KeySpace::within(permissions, NAMESPACE, prefix, []), CounterName::default());
+    write_name(&space, &name_of(endpoint, labels), (endpoint, labels), &mut slot);
+    slot.shown()
+}
+
+fn write_name(space: &KeySpace, name: &str, (endpoint, labels): (&str, &Labels<'_>), slot: &mut CounterName) {
+    space.write_address(name.as_bytes(), slot);
+    slot.set_endpoint(endpoint, texts_of(labels));
+}
+
+/// Returns the name and the value of each label in turn.
+fn texts_of<'a>(labels: &'a Labels<'_>) -> impl Iterator<Item = &'a str> {
+    labels.iter().flat_map(|(name, value)| [&**name, &**value])
+}
+
 /// Hashes the endpoint and the sorted labels, so that braces in a label do not act as a hash tag.
-fn name_of(operation: &CounterOperation<'_>) -> String {
-    let labels = operation.labels.iter().flat_map(|(name, value)| [name, value]);
+fn name_of(endpoint: &str, labels: &Labels<'_>) -> String {
     let mut hasher = blake3::Hasher::new();
-    for part in [&operation.endpoint].into_iter().chain(labels) {
+    for part in [endpoint].into_iter().chain(texts_of(labels)) {
         hasher.update(&(part.len() as u64).to_le_bytes()).update(part.as_bytes());
     }
     hasher.finalize().to_string()
@@ -137,7 +160,8 @@ mod tests {
     #[test]
     fn the_stored_key_is_the_same_in_every_version() {
         let body = br#"{"action": "get", "endpoint": "login", "labels": {"user": "{ann}", "org": "a"}}"#;
-        let name = name_of(&tollgate_api::parse_json(body).expect("a valid operation"));
+        let operation: CounterOperation<'_> = tollgate_api::parse_json(body).expect("a valid operation");
+        let name = name_of(&operation.endpoint, &operation.labels);
         let key = KeySpace::within(&Permissions::default(), NAMESPACE, "app", []).counter_key(name.as_bytes());
         assert_eq!(format!("{key:?}"), "Key(ad0c6ede40dfd6da80d64a6527515c6a)");
     }

@@ -193,7 +193,8 @@ pub(super) fn append(text: &mut String, parts: &[&str]) {
     }
 }
 
-fn printable(character: char) -> char {
+/// Replaces a character that is not printable.
+pub(super) fn printable(character: char) -> char {
     // A character with a Unicode escape is unprintable, or combines with the preceding one.
     let is_odd = character.is_control() || character.escape_debug().len() > 2;
     if is_odd { char::REPLACEMENT_CHARACTER } else { character }

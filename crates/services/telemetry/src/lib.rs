@@ -5,6 +5,9 @@
 //! counted by limit and key (`denials`), and a sample of all decisions by key (`key_counts`). Metric handles are
 //! created once. No label contains a bucket's key.
 //!
+//! A step on counters is no decision, because only its client knows the limit. The statistics omit it, and
+//! `counter_traffic` reports it instead. Alerts and Prometheus include its errors and its latency.
+//!
 //! ```text
 //! decisions ─► counters ─► MetricsActor ─► Sample ─► history (/v1/stats), subscribers
 //! events    ─┘          └► /metrics      (every second)
@@ -16,6 +19,8 @@ mod cached;
 mod client_addresses;
 mod cluster;
 mod components;
+mod counter_name;
+mod counter_traffic;
 mod denials;
 mod history;
 mod jobs;
@@ -61,13 +66,13 @@ use parking_lot::{Mutex, MutexGuard};
 use provider_limits::ProviderLimits;
 use recorder::Recorder;
 use registry::MetricRegistry;
-use request_counts::Totals;
+use request_counts::{RequestCounts, Totals};
 use rls::RlsMetrics;
-use series::Series;
+use series::{COUNTERS, Series};
 use stream::Stream;
 use tokio::time::Instant;
 use tollgate_adaptive::{BreakerState, Mode};
-use tollgate_alerts::sample::{BatchItems, Sample};
+use tollgate_alerts::sample::{BatchItems, Requests, Sample};
 use tollgate_alerts::traffic::{DailyTraffic, TrafficSummary};
 use tollgate_alerts::{Accounts, DeliveryOutcome, Severity};
 use tollgate_limiter::Limits;
@@ -78,6 +83,8 @@ pub use cached::Cached;
 pub use client_addresses::ClientAddresses;
 pub use components::BatchOutcome;
 pub use components::ComponentsStatus;
+pub use counter_name::{CounterAddress, CounterName, ShownCounter, unescape_counter_name};
+pub use counter_traffic::{CommandWriter, CounterReport, CounterTraffic};
 pub use history::{History, Rolling, Timeline, Window};
 pub use jobs::{JobEvent, JobLoad, JobOutcome};
 pub use llm::{LlmCall, LlmTotals};
@@ -101,6 +108,8 @@ pub struct Telemetry {
     degraded: Counter,
     denials: Denials,
     keys: KeyCounts,
+    steps: Steps,
+    counter_traffic: CounterTraffic,
     client_addresses: ClientAddresses,
     recorder: Recorder,
     daily_traffic: Mutex<DailyTraffic>,
@@ -126,11 +135,20 @@ pub struct Telemetry {
 struct Outcomes {
     allowed: Counter,
     denied: Counter,
+    counted: Counter,
     never_fits: Counter,
     no_room: Counter,
     overloaded: Counter,
     unavailable: Counter,
     invalid: Counter,
+}
+
+/// The steps on counters, and their series as the endpoint [`COUNTERS`].
+struct Steps {
+    /// A step that completed counts as `allowed` here.
+    counts: RequestCounts,
+    counted: Counter,
+    failed: Counter,
 }
 
 /// Gauge values that the caller supplies at each scrape.
@@ -177,6 +195,8 @@ impl Telemetry {
             degraded: registry.counter(&names::DEGRADED),
             denials: Denials::default(),
             keys: KeyCounts::new(),
+            steps: Steps::new(&registry),
+            counter_traffic: CounterTraffic::new(),
             client_addresses: ClientAddresses::new(),
             recorder: Recorder::default(),
             daily_traffic: Mutex::default(),
@@ -290,13 +310,29 @@ impl Telemetry {
         }
     }
 
-    /// Records a step on counters and its latency. It counts as allowed, because only its client knows the limit.
-    pub fn counted(&self, endpoint: &str, took: Duration) {
-        self.series.load().endpoint(endpoint).counts.decided(1, true, false, took);
+    /// Records a completed step on counters and its latency.
+    pub fn step_completed(&self, took: Duration) {
+        self.steps.counts.decided(1, true, false, took);
     }
 
-    /// Records a request that got no decision. Only server-side errors count as failures of the endpoint.
+    /// Records a step on counters that failed.
+    pub fn step_failed(&self, error: &AcquireError) {
+        self.count_error(&self.steps.counts, error);
+    }
+
+    /// Returns the recent commands on counters.
+    #[inline]
+    pub fn counter_traffic(&self) -> &CounterTraffic {
+        &self.counter_traffic
+    }
+
+    /// Records a request that got no decision.
     pub fn refused(&self, endpoint: &str, error: &AcquireError) {
+        self.count_error(&self.series.load().endpoint(endpoint).counts, error);
+    }
+
+    /// Only server-side errors count as failures.
+    fn count_error(&self, counts: &RequestCounts, error: &AcquireError) {
         let (outcome, is_failure) = match error {
             AcquireError::NeverFits { .. } | AcquireError::TooManyMatches(_) => (&self.outcomes.never_fits, false),
             AcquireError::WrongType => (&self.outcomes.invalid, false),
@@ -311,10 +347,10 @@ impl Telemetry {
         };
         outcome.increment(1);
         if is_failure {
-            self.series.load().endpoint(endpoint).counts.failed();
+            counts.failed();
         }
         if *error == AcquireError::NoQuorum {
-            self.series.load().endpoint(endpoint).counts.lacked_quorum();
+            counts.lacked_quorum();
         }
     }
 
@@ -335,10 +371,13 @@ impl Telemetry {
         self.stream.subscribe(self.registry.counter_of(&names::SAMPLES_DROPPED, &[("subscriber", name)]))
     }
 
-    /// Adds a sample taken `seconds` after startup to the history, and broadcasts it.
-    fn tell(&self, seconds: u64, sample: Sample) {
+    /// Adds a sample taken `seconds` after startup to the history, and broadcasts it. For subscribers, its `requests`
+    /// include the `steps` on counters, whose errors and latency must raise alerts too. Its `endpoints` do not.
+    fn tell(&self, seconds: u64, mut sample: Sample, steps: &Requests) {
         self.history().add(seconds, &sample);
         self.timeline.add(seconds, sample.requests);
+        self.counter_traffic.add(seconds, steps);
+        sample.requests.add(steps);
         self.stream.tell(sample);
     }
 
@@ -388,12 +427,17 @@ impl Telemetry {
         let series = self.series.load();
         series.publish();
         self.protocols.publish();
-        let endpoints: Vec<_> = series.endpoints().map(|(name, endpoint)| (name, endpoint.counts.totals())).collect();
-        let node = endpoints.iter().map(|(_, totals)| *totals).fold(Totals::default(), Totals::plus);
+        let mut endpoints: Vec<_> =
+            series.endpoints().map(|(name, endpoint)| (name, endpoint.counts.totals())).collect();
+        let decisions = endpoints.iter().map(|(_, totals)| *totals).fold(Totals::default(), Totals::plus);
+        let steps = self.steps.publish();
+        endpoints.push((COUNTERS, steps));
+        let node = decisions.plus(steps);
 
         // The node's totals are the sums of its endpoints, taken from the same reading, so they always agree.
-        self.outcomes.allowed.absolute(node.requests.allowed);
-        self.outcomes.denied.absolute(node.requests.denied);
+        self.outcomes.allowed.absolute(decisions.requests.allowed);
+        self.outcomes.denied.absolute(decisions.requests.denied);
+        self.outcomes.counted.absolute(steps.requests.allowed);
         self.degraded.absolute(node.requests.degraded);
         let mut text = self.registry.render();
         totals::write_latencies(&mut text, &names::DECISION_SECONDS, [(None, node)]);
@@ -600,12 +644,29 @@ impl Outcomes {
         Self {
             allowed: outcome("allowed"),
             denied: outcome("denied"),
+            counted: outcome("counted"),
             never_fits: outcome("never_fits"),
             no_room: outcome("no_room"),
             overloaded: outcome("overloaded"),
             unavailable: outcome("unavailable"),
             invalid: outcome("invalid"),
         }
+    }
+}
+
+impl Steps {
+    fn new(registry: &MetricRegistry) -> Self {
+        let outcome =
+            |name: &str| registry.counter_of(&names::ENDPOINT_REQUESTS, &[("endpoint", COUNTERS), ("outcome", name)]);
+        Self { counts: RequestCounts::default(), counted: outcome("counted"), failed: outcome("failed") }
+    }
+
+    /// Copies the counts into the registry, and returns them.
+    fn publish(&self) -> Totals {
+        let totals = self.counts.totals();
+        self.counted.absolute(totals.requests.allowed);
+        self.failed.absolute(totals.requests.failed);
+        totals
     }
 }
 

@@ -47,6 +47,7 @@ struct Now {
 #[derive(Default)]
 struct Sampler {
     endpoints: BTreeMap<String, Totals>,
+    steps: Totals,
     batches: Batches,
     breaker_trips: u64,
     processor: ProcessorTime,
@@ -118,8 +119,9 @@ impl MetricsActor {
         self.telemetry.accounts.lock().retain(|provider| catalog.provider(provider).is_some());
         let mut sample = self.sampler.sample(&self.telemetry, &now);
         sample.key_spikes = Some(self.traffic.tick(&self.telemetry, node, &now.status.nodes, &sample.requests));
-        self.telemetry.fallback(node.lacks_any_quorum() || sample.requests.degraded > 0);
-        self.telemetry.tell(whole_seconds(now.at - self.started), sample);
+        let steps = self.sampler.steps(&self.telemetry);
+        self.telemetry.fallback(node.lacks_any_quorum() || sample.requests.degraded > 0 || steps.degraded > 0);
+        self.telemetry.tell(whole_seconds(now.at - self.started), sample, &steps);
     }
 }
 
@@ -184,6 +186,11 @@ impl Sampler {
             (name.to_owned(), totals.since(&before))
         };
         series.endpoints().map(|(name, endpoint)| counted((name, endpoint.counts.totals()))).collect()
+    }
+
+    fn steps(&mut self, telemetry: &Telemetry) -> Requests {
+        let before = std::mem::replace(&mut self.steps, telemetry.steps.counts.totals());
+        self.steps.since(&before)
     }
 
     fn batches(&mut self, now: Batches) -> Batches {
@@ -274,6 +281,24 @@ mod tests {
 
         assert_eq!(sampler.sample(&telemetry, &now(&[])), first);
         assert_eq!(sampler.sample(&telemetry, &now(&[])), steady);
+    }
+
+    #[tokio::test]
+    async fn steps_on_counters_are_no_decisions_but_count_for_alerts() {
+        let (telemetry, mut sampler) = (Telemetry::new(true), Sampler::default());
+        let mut samples = telemetry.subscribe("alerts");
+        (0..99).for_each(|_| telemetry.step_completed(Duration::from_millis(1)));
+        telemetry.step_failed(&tollgate_node::AcquireError::NoQuorum);
+        let steps = sampler.steps(&telemetry);
+        telemetry.tell(1, sampler.sample(&telemetry, &now(&[])), &steps);
+        assert_eq!((steps.total(), steps.failed, steps.degraded), (100, 1, 1));
+
+        assert_eq!(telemetry.history().rolling(crate::Window::Minute, None).requests, Requests::default());
+        assert_eq!(telemetry.timeline().latest(60), Requests::default());
+        assert_eq!(telemetry.counter_traffic().report().steps, steps);
+        let sample = samples.next().await.expect("the stream is open").for_alerts();
+        assert_eq!((sample.requests, sample.endpoints.len()), (steps, 0));
+        assert_eq!(sampler.steps(&telemetry), Requests::default());
     }
 
     #[test]

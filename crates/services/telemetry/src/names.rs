@@ -37,9 +37,10 @@ pub(crate) const REDIS_LATENCY: Metric =
     metric("tollgate_redis_latency_seconds", "Latency of the last Redis operation, or 0 without Redis.");
 pub(crate) const REQUESTS: Metric = metric(
     "tollgate_requests_total",
-    "Rate limit requests by outcome: `allowed`, `denied` (over a limit), `never_fits` (the cost exceeds a limit's \
-     capacity, or too many limits match), `no_room` (no capacity for new buckets), `overloaded` (full queue, timeout \
-     or contention), `unavailable` (no shard leader, or the node is stopping) or `invalid` (malformed request).",
+    "Rate limit requests by outcome: `allowed`, `denied` (over a limit), `counted` (a step on counters, whose client \
+     decides), `never_fits` (the cost exceeds a limit's capacity, or too many limits match), `no_room` (no capacity \
+     for new buckets), `overloaded` (full queue, timeout or contention), `unavailable` (no shard leader, or the node \
+     is stopping) or `invalid` (malformed request).",
 );
 pub(crate) const SHADOW_DENIALS: Metric =
     metric("tollgate_shadow_denials_total", "Requests that a shadow limit would have denied.");
@@ -49,12 +50,15 @@ pub(crate) const DEGRADED: Metric = metric(
     "tollgate_degraded_total",
     "Requests decided or rejected according to `on_unavailable` because their shard could not decide them.",
 );
-pub(crate) const DECISION_SECONDS: Metric =
-    metric("tollgate_decision_seconds", "Time from parsing a request to deciding it, including queueing.");
+pub(crate) const DECISION_SECONDS: Metric = metric(
+    "tollgate_decision_seconds",
+    "Time from parsing a request to deciding it, including queueing. It also covers steps on counters.",
+);
 pub(crate) const ENDPOINT_REQUESTS: Metric = metric(
     "tollgate_endpoint_requests_total",
     "Rate limit requests by endpoint and outcome: `allowed`, `denied` or `failed` (the node could not decide). \
-     Endpoints that no limit names count as `other`.",
+     Endpoints that no limit names count as `other`. Steps on counters have the endpoint `(counters)`, and are \
+     `counted` or `failed`.",
 );
 pub(crate) const ENDPOINT_DECISION_SECONDS: Metric = metric(
     "tollgate_endpoint_decision_seconds",

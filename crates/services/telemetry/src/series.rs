@@ -22,6 +22,9 @@ const MAX_VALUES: usize = 200;
 /// The label value shared by all values without their own series.
 pub(super) const OTHER: &str = "other";
 
+/// The endpoint under which the exported metrics count steps on counters. No request can have it.
+pub(super) const COUNTERS: &str = "(counters)";
+
 /// The tiers and endpoints named by any limit since startup. Series are never removed, because a disappearing series
 /// looks like a node failure.
 pub(super) struct Series {
@@ -123,7 +126,7 @@ impl Series {
 fn named<'a>(limits: &[&'a Limit], label: &'a str) -> BTreeSet<&'a str> {
     let selectors = limits.iter().flat_map(|limit| &limit.selectors);
     let values = selectors.filter(|selector| selector.label == label).flat_map(|selector| selector.named_values());
-    values.filter(|value| *value != OTHER).collect()
+    values.filter(|value| ![OTHER, COUNTERS].contains(value)).collect()
 }
 
 impl<T> Values<T> {

@@ -189,6 +189,25 @@ fn a_label_has_200_values_at_most_and_says_how_many_it_lacks() {
 }
 
 #[test]
+fn a_step_on_counters_is_exported_with_its_own_outcome_and_endpoint() {
+    let telemetry = Telemetry::new(true);
+    telemetry.step_completed(Duration::from_micros(40));
+    telemetry.step_failed(&AcquireError::NoQuorum);
+    check(
+        &telemetry.render(&GAUGES),
+        &[
+            r#"tollgate_requests_total{outcome="allowed"} 0"#,
+            r#"tollgate_requests_total{outcome="counted"} 1"#,
+            r#"tollgate_requests_total{outcome="unavailable"} 1"#,
+            r#"tollgate_endpoint_requests_total{endpoint="(counters)",outcome="counted"} 1"#,
+            r#"tollgate_endpoint_requests_total{endpoint="(counters)",outcome="failed"} 1"#,
+            "tollgate_decision_seconds_count 1",
+            "tollgate_degraded_total 1",
+        ],
+    );
+}
+
+#[test]
 fn no_request_adds_a_series() {
     let telemetry = Telemetry::new(true);
     telemetry.know(&sample_limits());
@@ -335,7 +354,7 @@ async fn record_services(telemetry: &Telemetry) {
     }
 
     let mut slow = telemetry.subscribe("slow");
-    (0..100).for_each(|second| telemetry.tell(second, Sample::default()));
+    (0..100).for_each(|second| telemetry.tell(second, Sample::default(), &Requests::default()));
     slow.next().await;
 }
 

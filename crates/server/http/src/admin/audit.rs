@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::extract::State;
 use serde_json::{Value, json};
 use tollgate_api::{AuditEntryAnswer, AuditList};
-use tollgate_api_service::{ApiService, shown_label};
+use tollgate_api_service::{ApiService, deleted_counter, shown_label};
 use tollgate_auth::Tokens;
 use tollgate_config::document_from_limit;
 use tollgate_limiter::{Correction, Limit};
@@ -49,7 +49,7 @@ fn event(event: &AuditEvent, tokens: &Tokens) -> Shown {
             };
             (action, name.to_string(), limit(before.as_deref()), limit(after.as_deref()))
         }
-        AuditEvent::Reset(bucket) => with_after("bucket_reset", bucket.limit.clone(), key_of(bucket, tokens)),
+        AuditEvent::Reset(bucket) => reset(bucket, tokens),
         AuditEvent::Corrected(noted) => corrected(noted, tokens),
         AuditEvent::ReplicationChanged { before, after } => {
             let [before, after] = [before, after].map(|replication| Some(json!({"replication": replication})));
@@ -111,6 +111,15 @@ fn key_of(BucketName { prefix, labels, .. }: &BucketName, tokens: &Tokens) -> Va
     let labels: BTreeMap<_, _> =
         labels.iter().map(|(name, value)| (name, shown_label(tokens, name, value, true))).collect();
     json!({"prefix": prefix, "labels": labels})
+}
+
+fn reset(bucket: &BucketName, tokens: &Tokens) -> Shown {
+    let mut key = key_of(bucket, tokens);
+    let Some((database, name)) = deleted_counter(&bucket.limit) else {
+        return ("bucket_reset", bucket.limit.clone(), None, Some(key));
+    };
+    key["database"] = json!(database);
+    ("counter_deleted", name.to_owned(), Some(key), None)
 }
 
 fn corrected(BucketCorrection { bucket, correction, effect, ledger }: &BucketCorrection, tokens: &Tokens) -> Shown {

@@ -11,7 +11,7 @@ use serde::Serialize;
 use tokio::sync::Semaphore;
 use tollgate_api::OverviewHistory;
 use tollgate_api_service::ApiService;
-use tollgate_telemetry::{Cached, Gathered};
+use tollgate_telemetry::{Cached, CounterReport, Gathered};
 
 /// Maximum wait for a member. Longer than the second after which a silent peer counts as down.
 const DEADLINE: Duration = Duration::from_millis(1_500);
@@ -21,6 +21,9 @@ pub(super) const MAX_STREAMS: usize = 256;
 
 /// The resolutions of the history, in seconds per point.
 pub(super) const STEPS_S: [usize; 4] = [1, 2, 5, 10];
+
+/// The members' reports of their busiest counters. Each caller may see another part of them.
+pub(super) type CounterReports = Arc<Gathered<CounterReport>>;
 
 /// The state of the routes for cluster-wide statistics.
 pub(crate) struct ClusterStats {
@@ -32,6 +35,7 @@ pub(crate) struct ClusterStats {
     /// Indexed like [`STEPS_S`].
     pub(super) histories: [Cached<OverviewHistory>; STEPS_S.len()],
     pub(super) lanes: Cached<JsonBody>,
+    pub(super) counters: Cached<CounterReports>,
     pub(crate) llm: Cached<JsonBody>,
     pub(crate) doctor: Cached<JsonBody>,
 }
@@ -44,7 +48,7 @@ pub(super) struct RenderedOverview {
 
 impl ClusterStats {
     pub(super) fn new(api_service: Arc<ApiService>, scheme: &'static str) -> Self {
-        let (overview, histories, lanes, llm, doctor) = Default::default();
+        let (overview, histories, lanes, counters, llm, doctor) = Default::default();
         Self {
             api_service,
             scheme,
@@ -52,6 +56,7 @@ impl ClusterStats {
             overview,
             histories,
             lanes,
+            counters,
             llm,
             doctor,
         }

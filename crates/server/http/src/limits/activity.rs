@@ -1,6 +1,6 @@
 //! Handlers that report the cluster's recorded decisions: `/v1/activity` and `/v1/decisions`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::Json;
@@ -16,9 +16,6 @@ const MAX_NAMES: usize = 100;
 const INLINE_ID_BYTES: usize = 16;
 const DEFAULT_DECISIONS: usize = 50;
 const MAX_DECISIONS: usize = 200;
-
-/// The start of a query parameter that names a label.
-const LABEL: &str = "label.";
 
 /// Returns the part of the cluster's recording that the caller may read.
 pub(super) fn recording<'a>(api_service: &'a ApiService, permissions: &Permissions) -> ClusterRecording<'a> {
@@ -116,14 +113,10 @@ fn validate_inline(id: Option<&str>, limit: Option<&str>) -> Result<(), ProblemR
     }
 }
 
-fn parse_filter(Parameters(mut parameters): Parameters) -> Result<(DecisionFilter, usize), ProblemResponse> {
-    let labels: BTreeMap<_, _> = parameters
-        .iter()
-        .filter_map(|(name, value)| Some((name.strip_prefix(LABEL)?.to_owned(), value.clone())))
-        .collect();
-    parameters.retain(|name, _| !name.starts_with(LABEL));
+fn parse_filter(mut parameters: Parameters) -> Result<(DecisionFilter, usize), ProblemResponse> {
+    let labels = parameters.take_labels();
     let [limit, inline, prefix, outcome, count, _] =
-        Parameters(parameters).only(["limit", "inline", "prefix", "outcome", "count", "label.NAME"])?;
+        parameters.only(["limit", "inline", "prefix", "outcome", "count", "label.NAME"])?;
     validate_inline(inline.as_deref(), limit.as_deref())?;
     validate_labels(&labels).map_err(Problem::from)?;
     prefix.as_deref().map(validate_prefix).transpose().map_err(Problem::from)?;

@@ -19,6 +19,7 @@ use tollgate_upstreams::{LaneName, LaneStatus};
 /// Returns this node's recent request statistics.
 ///
 /// An endpoint has its own statistics if a limit names it exactly. The remaining endpoints are aggregated as `other`.
+/// Steps on counters are no decisions, and `GET /v1/counters` reports them instead.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/stats",
     params(

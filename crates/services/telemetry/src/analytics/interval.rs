@@ -51,8 +51,9 @@ impl Interval {
 
     /// Adds a sample.
     pub(crate) fn add(&mut self, sample: &Sample) {
-        self.requests.add(&sample.requests);
+        // The sample's own total includes steps on counters, which are no decisions.
         for (endpoint, requests) in sample.endpoints.iter().filter(|(_, requests)| requests.total() > 0) {
+            self.requests.add(requests);
             self.endpoints.entry(endpoint.clone()).or_default().add(requests);
         }
         self.batches.add(&sample.batches);

@@ -217,7 +217,7 @@ impl Buckets<'_> {
     }
 
     /// Records a reset in the audit trail. Errors are only logged, because the reset has already happened.
-    async fn record_reset(self, limit: &str, prefix: &str, labels: &BTreeMap<String, String>) {
+    pub async fn record_reset(self, limit: &str, prefix: &str, labels: &BTreeMap<String, String>) {
         if author().is_none() {
             return;
         }
