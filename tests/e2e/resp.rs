@@ -2,6 +2,7 @@
 
 mod abandoned;
 mod access;
+mod busiest_counters;
 mod commands;
 mod counters;
 mod failover;

@@ -7,6 +7,7 @@
 mod analytics;
 mod arguments;
 mod backup_files;
+mod counters;
 mod doctor;
 mod examples;
 mod explain;
@@ -45,6 +46,7 @@ pub use arguments::{
     RedisCommand, RedisImportArguments, SettleArguments, SilenceArguments, StatsArguments, Subject, TokensArguments,
     TokensCommand,
 };
+pub use counters::{CounterArguments, CountersArguments, CountersCommand};
 pub use doctor::DoctorArguments;
 pub use failure::Failure;
 pub use full_backup::FullBackupArguments;

@@ -9,7 +9,7 @@ use clap::Command;
 const TOPICS: [(&str, &[&str]); 9] = [
     ("Node commands", &["serve", "demo", "config", "health", "drain"]),
     ("Decision commands", &["acquire", "peek", "reserve", "settle"]),
-    ("Limit commands", &["limits", "buckets", "usage", "what-if", "replay", "redis"]),
+    ("Limit commands", &["limits", "buckets", "counters", "usage", "what-if", "replay", "redis"]),
     ("LLM proxy commands", &["providers", "routes", "prices", "keys", "budget", "spend", "example-provider"]),
     ("Batch job commands", &["queues", "batches", "workers"]),
     ("Cluster commands", &["cluster", "doctor", "backup", "restore", "recover", "mode", "sizing"]),

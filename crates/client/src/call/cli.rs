@@ -51,6 +51,19 @@ impl Call {
         Self { method: Method::POST, body: Some(json(report)), ..Self::full_backup() }
     }
 
+    pub(crate) fn counters() -> Self {
+        Self::new(Method::GET, ["v1", "counters"])
+    }
+
+    pub(crate) fn counter(query: Vec<(String, String)>) -> Self {
+        Self { query, ..Self::new(Method::GET, ["v1", "counter"]) }
+    }
+
+    /// Not idempotent: a retry would erase the hits since the first attempt.
+    pub(crate) fn delete_counter(query: Vec<(String, String)>) -> Self {
+        Self { method: Method::DELETE, is_idempotent: false, ..Self::counter(query) }
+    }
+
     pub(crate) fn doctor() -> Self {
         Self::new(Method::GET, ["v1", "doctor"])
     }

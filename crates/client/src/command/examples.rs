@@ -49,6 +49,17 @@ Examples:
   tollgate buckets grant monthly 500 --label customer=ann --id INV-1042
   tollgate buckets reconcile search-cost --dry-run";
 
+pub(super) const COUNTERS_EXAMPLES: &str = "\
+Examples:
+  tollgate counters list
+  tollgate counters get rl:mallory
+  tollgate counters get --endpoint login --label user=ann
+  tollgate counters delete rl:mallory
+  tollgate counters delete rl:mallory --database 3 --prefix shop --label team=red
+  tollgate counters delete --id 9f86d081884c7d65
+
+Exit code: 0 success, 2 error or no such counter";
+
 pub(super) const CLUSTER_EXAMPLES: &str = "\
 Examples:
   tollgate cluster show

@@ -1,11 +1,15 @@
 //! Adds to the output of a command what the node's response does not say.
 
+use std::io::{self, IsTerminal};
+
+use reqwest::StatusCode;
 use tollgate_api::{LimitList, validate_endpoint};
 use tollgate_limiter::endpoint_of_route;
 
-use super::arguments::{AcquireArguments, Connection, LimitsCommand, PeekArguments};
+use super::arguments::{AcquireArguments, Connection, LimitsCommand, PeekArguments, StatsArguments};
 use super::failure::Failure;
 use super::outcome::{DEADLINE, Outcome};
+use super::rendering::counters;
 use super::subcommands::Command;
 use crate::Error;
 use crate::call::Call;
@@ -13,7 +17,8 @@ use crate::call::Call;
 /// Maximum number of limits that a hint names.
 const MAX_NAMES: usize = 5;
 
-/// Names the endpoint of a route that the node has rejected, and the limits that replace a deleted one.
+/// Names the endpoint of a route that the node has rejected, the limits that replace a deleted one, and the busiest
+/// counters below a node's statistics.
 pub(super) async fn add(mut outcome: Outcome, command: &Command, connection: &Connection) -> Outcome {
     match (command, &mut outcome.verdict) {
         (
@@ -32,9 +37,22 @@ pub(super) async fn add(mut outcome: Outcome, command: &Command, connection: &Co
                 outcome.text.extend(Box::pin(replacers(name, connection)).await);
             }
         }
+        (Command::Stats(StatsArguments { endpoint: None, llm: false }), Ok(_)) if !connection.json => {
+            let section = Box::pin(busiest_counters(connection)).await;
+            outcome.text += &section.unwrap_or_else(|error| format!("\ncannot list the busiest counters: {error}\n"));
+        }
         _ => {}
     }
     outcome
+}
+
+async fn busiest_counters(connection: &Connection) -> Result<String, Error> {
+    let reply = connection.client(DEADLINE)?.send(&Call::counters()).await?;
+    // A node of the previous release accepts only `POST` on this route.
+    if reply.status == StatusCode::METHOD_NOT_ALLOWED {
+        return Ok(String::new());
+    }
+    Ok(counters::in_stats(&reply.answer()?, io::stdout().is_terminal()))
 }
 
 /// Returns a line about the limits that replace `name`, or `None` if there are none or the node does not list them.

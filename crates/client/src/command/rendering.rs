@@ -3,6 +3,7 @@
 mod alerts;
 pub(super) mod cells;
 mod corrections;
+pub(super) mod counters;
 pub(super) mod jobs;
 pub(super) mod keys;
 pub(super) mod limits;
@@ -51,6 +52,7 @@ pub(super) fn render(command: &Command, reply: &Reply, is_terminal: bool) -> Out
         }
         Command::Buckets(BucketsCommand::Grant { .. }) => corrections::granted(reply),
         Command::Buckets(BucketsCommand::Reconcile { dry_run, .. }) => corrections::reconciled(reply, *dry_run),
+        Command::Counters(arguments) => counters::render(arguments, reply, is_terminal),
         Command::Cluster(arguments) => cluster(arguments, reply, is_terminal),
         Command::Audit(_) => tokens::audit(reply, is_terminal),
         Command::Tokens(arguments) => tokens::tokens(arguments, reply, is_terminal),

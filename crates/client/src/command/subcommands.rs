@@ -12,6 +12,7 @@ use super::arguments::{
     ClusterCommand, LimitsArguments, LimitsCommand, ModeArguments, PeekArguments, RedisCommand, SettleArguments,
     SizingArguments, StatsArguments, TokensArguments, TokensCommand,
 };
+use super::counters::CountersArguments;
 use super::failure::Failure;
 use super::job_arguments::{BatchesArguments, QueuesArguments, WorkersArguments};
 use super::provider_arguments::{ProvidersArguments, RoutesArguments, SecretsCommand};
@@ -41,6 +42,9 @@ pub enum Command {
     /// Show, reset or correct a bucket, or grant credits
     #[command(subcommand, after_help = examples::BUCKETS_EXAMPLES)]
     Buckets(BucketsCommand),
+    /// List, show and delete the counters of Redis clients and Node.js stores
+    #[command(after_help = examples::COUNTERS_EXAMPLES)]
+    Counters(CountersArguments),
     /// Show cluster status and manage nodes
     #[command(after_help = examples::CLUSTER_EXAMPLES)]
     Cluster(ClusterArguments),
@@ -72,6 +76,9 @@ pub enum Command {
     #[command(after_help = examples::ALERTS_EXAMPLES)]
     Alerts(AlertsArguments),
     /// Show a node's recent statistics
+    ///
+    /// Below the node's decisions, it lists the ten busiest counters of the cluster. With --json, it prints only the
+    /// decisions, and `tollgate counters --json` prints the counters.
     #[command(after_help = examples::STATS_EXAMPLES)]
     Stats(StatsArguments),
     /// Show or override the cluster's operating mode
@@ -130,6 +137,7 @@ impl Command {
             Self::Settle(arguments) => Call::settle(&arguments.to_request()?),
             Self::Limits(arguments) => arguments.to_call(),
             Self::Buckets(command) => command.to_call()?,
+            Self::Counters(arguments) => arguments.to_call()?,
             Self::Cluster(arguments) => arguments.to_call(),
             Self::Tokens(arguments) => arguments.to_call()?,
             Self::Providers(arguments) => arguments.to_call()?,

@@ -61,7 +61,7 @@ fn window_row((name, window): (&str, &WindowStats)) -> [String; 10] {
     ]
 }
 
-fn milliseconds(latency_ms: Option<f64>) -> String {
+pub(super) fn milliseconds(latency_ms: Option<f64>) -> String {
     latency_ms.map_or(NOTHING.to_owned(), |latency_ms| format!("{latency_ms:.3}ms"))
 }
 
