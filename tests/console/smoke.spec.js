@@ -18,6 +18,7 @@ test("an admin signs in and opens each page of the navigation", async ({ page, n
   for (const name of [
     "Try it",
     "Bucket",
+    "Counters",
     "Spend",
     "Keys",
     "Providers",

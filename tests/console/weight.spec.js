@@ -8,6 +8,7 @@ const PAGES = [
   "limit?name=search",
   "bucket",
   "bucket?label=user%3D42",
+  "counters",
   "try",
   "try?example=search",
   "spend",

@@ -29,6 +29,13 @@ export const SECTIONS = [
   },
   { page: "bucket", title: "Bucket", icon: "bucket", text: "The remaining capacity of one key", isUsable: readsLimits },
   {
+    page: "counters",
+    title: "Counters",
+    icon: "hash",
+    text: "The busiest keys of Redis clients and Node.js stores",
+    isUsable: () => can("read"),
+  },
+  {
     page: "try",
     title: "Try it",
     icon: "play",

@@ -1,6 +1,7 @@
 // The cluster at a glance: traffic, latency, denials, nodes and alerts.
 
 import {
+  api,
   badge,
   button,
   canReadCluster,
@@ -16,7 +17,7 @@ import {
   update,
 } from "../../kit.js";
 import { historyPlots } from "./history.js";
-import { alertsCard, deniedCards, nodesCard } from "./lists.js";
+import { alertsCard, countersCard, deniedCards, nodesCard } from "./lists.js";
 import { modeNotice, overrideMode } from "./mode.js";
 
 export const styles = ["overview"];
@@ -28,6 +29,8 @@ export default async function render(page) {
   const [mode, summary, lists] = [h("div"), h("div.stack", loadingState()), h("div.grid")];
   /** @type {any} */
   let latest;
+  /** @type {any} The traffic on counters, unless there is none. */
+  let counted;
   const plots = historyPlots(page, () => latest && show(latest));
   const override = button("Override mode", { icon: "sliders", scope: "admin", onclick: overrideMode });
   page.append(
@@ -43,6 +46,14 @@ export default async function render(page) {
   );
 
   page.live(show);
+  // The banner reports an outage, and the Counters page any other failure.
+  page.poll(() => api.get("/v1/counters"), showCounters, { every: 5000, into: [], onError: () => true });
+
+  /** @param {any} answer */
+  function showCounters(answer) {
+    counted = answer.counters.length > 0 || answer.steps.failed > 0 ? answer : undefined;
+    if (latest) show(latest);
+  }
 
   /** @param {any} overview */
   function show(overview) {
@@ -52,10 +63,10 @@ export default async function render(page) {
     update(
       summary,
       modeNotice(overview),
-      plots.isIdle() && overview.quorum && !overview.missing.length && firstSteps(),
+      plots.isIdle() && !counted && overview.quorum && !overview.missing.length && firstSteps(),
       tiles(overview),
     );
-    update(lists, deniedCards(overview), nodesCard(overview), alertsCard(overview));
+    update(lists, deniedCards(overview), counted && countersCard(counted), nodesCard(overview), alertsCard(overview));
   }
 }
 

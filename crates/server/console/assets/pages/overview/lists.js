@@ -2,6 +2,7 @@
 
 import { badge, card, fmt, h, icon, labelPairs, link, meter, timeAgo, userText } from "../../kit.js";
 import { reading, severityBadge } from "../alerts/metrics.js";
+import { nameOf } from "../counters/describe.js";
 
 /** @typedef {import("../../kit.js").Child} Child */
 /** @typedef {{denied_limits: any[], denied_keys: any[]}} Denials */
@@ -38,6 +39,26 @@ function ranking(entries, title) {
       ),
     );
   return list(rows, "No request was denied.");
+}
+
+/** @param {{counters: any[], steps: {failed: number}}} answer */
+export function countersCard({ counters, steps }) {
+  const rows = counters
+    .slice(0, MAX_ROWS)
+    .map((counter) =>
+      h(
+        "li",
+        { "data-key": counter.id },
+        h("span", link("counters", {}, nameOf(counter))),
+        h("span.num", fmt.number(counter.commands)),
+      ),
+    );
+  const failures = steps.failed > 0 && h("span.text-bad", ` · ${fmt.count(steps.failed, "step")} failed`);
+  const text = ["Commands in the last five minutes", failures];
+  return card(
+    { title: "Busiest counters", text, actions: link("counters", {}, "Values and expiries"), flush: true },
+    list(rows, "No command reached a counter."),
+  );
 }
 
 /** @param {{members: any[], missing: any[], quorum: boolean}} overview */
