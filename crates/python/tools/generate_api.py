@@ -439,6 +439,7 @@ def function(schemas: Schemas, operation: Operation, document: dict[str, Any]) -
             lines += textwrap.wrap(f"{each.name}: {text}", 106, initial_indent=" " * 8, subsequent_indent=" " * 12)
     lines += ['    """' if parameters else '"""']
     text = "\n".join(lines) if parameters else "".join(lines)
+    text = text.replace('"""', 'r"""', 1) if "\\" in text else text
     text += "\n    require_text_format(format)" if operation.name == "export_batch_results" else ""
     return signature, text + "\n" + returned(operation, answer, in_path, in_query, keys, body)
 

@@ -34,7 +34,9 @@ from tollgate.models import (
     ClusterAnswer,
     Consistency,
     CorrectionAnswer,
+    CounterList,
     CounterOperation,
+    CounterReading,
     CountersAnswer,
     CreditsAnswer,
     DecisionList,
@@ -1155,6 +1157,86 @@ def reconcile_bucket(
         query=present({"prefix": prefix, "region": region, **(labels or {})}),
         body=present({"dry_run": dry_run, "free_lost": free_lost}),
         takes_ms=30_000,
+    )
+
+
+def busiest_counters() -> Call[CounterList]:
+    """Lists the busiest counters of the whole cluster, with their values."""
+    return Call("GET", "/v1/counters", CounterList, idempotent=True, takes_ms=5_000)
+
+
+def counter(
+    *,
+    name: Optional[str] = None,
+    database: Optional[int] = None,
+    endpoint: Optional[str] = None,
+    id: Optional[str] = None,
+    prefix: Optional[str] = None,
+    labels: Optional[Mapping[str, Union[str, int, bool]]] = None,
+) -> Call[CounterReading]:
+    r"""Returns the value and the expiry of a counter.
+
+    Args:
+        name: Key of the Redis protocol, in which `\xNN` stands for a byte
+        database: With `name`, the database, from 0 to 15. Defaults to 0
+        endpoint: Endpoint of a counter of `POST /v1/counters`
+        id: ID of a counter that `GET /v1/counters` lists
+        prefix: Prefix (namespace) of the counter. Defaults to the token's first prefix, or else `app`
+        labels: Label values by name.
+    """
+    return Call(
+        "GET",
+        "/v1/counter",
+        CounterReading,
+        query=present(
+            {
+                "name": name,
+                "database": database,
+                "endpoint": endpoint,
+                "id": id,
+                "prefix": prefix,
+                **{"label." + name: value for name, value in (labels or {}).items()},
+            }
+        ),
+        idempotent=True,
+        takes_ms=10_000,
+    )
+
+
+def delete_counter(
+    *,
+    name: Optional[str] = None,
+    database: Optional[int] = None,
+    endpoint: Optional[str] = None,
+    id: Optional[str] = None,
+    prefix: Optional[str] = None,
+    labels: Optional[Mapping[str, Union[str, int, bool]]] = None,
+) -> Call[None]:
+    r"""Deletes a counter.
+
+    Args:
+        name: Key of the Redis protocol, in which `\xNN` stands for a byte
+        database: With `name`, the database, from 0 to 15. Defaults to 0
+        endpoint: Endpoint of a counter of `POST /v1/counters`
+        id: ID of a counter that `GET /v1/counters` lists
+        prefix: Prefix (namespace) of the counter. Defaults to the token's first prefix, or else `app`
+        labels: Label values by name.
+    """
+    return Call(
+        "DELETE",
+        "/v1/counter",
+        type(None),
+        query=present(
+            {
+                "name": name,
+                "database": database,
+                "endpoint": endpoint,
+                "id": id,
+                "prefix": prefix,
+                **{"label." + name: value for name, value in (labels or {}).items()},
+            }
+        ),
+        takes_ms=10_000,
     )
 
 

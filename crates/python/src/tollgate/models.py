@@ -891,6 +891,29 @@ class CorrectionRequest:
 
 
 @dataclass(frozen=True)
+class CounterField:
+    """A field of a hash."""
+
+    #: Name of the field.
+    name: str
+    #: Its number, as `HGET` returns it.
+    value: str
+
+
+@dataclass(frozen=True)
+class CounterList:
+    """The response to `GET /v1/counters`: the counters that received the most commands."""
+
+    #: Up to 100 counters, in descending order of their commands. Those that do not exist come last.
+    counters: list[CounterReading]
+    #: The members whose traffic is not included.
+    missing: list[MissingNode]
+    steps: Optional[CounterSteps]
+    #: The longest time that the numbers of commands and steps cover, in milliseconds.
+    window_ms: int
+
+
+@dataclass(frozen=True)
 class CounterOperation:
     """An atomic operation on the counter that its prefix, endpoint and labels identify."""
 
@@ -918,6 +941,33 @@ class CounterOperation:
 
 
 @dataclass(frozen=True)
+class CounterReading:
+    """A counter and what it holds now."""
+
+    #: The database of the Redis protocol, or `null` for a counter of `POST /v1/counters`.
+    database: Optional[int]
+    #: Whether the counter exists, or `null` if it could not be read in time.
+    exists: Optional[bool]
+    #: Selects the counter while it is among the busiest, whatever its name.
+    id: str
+    #: The labels that the token of its clients binds.
+    labels: dict[str, str]
+    #: The key of the Redis protocol, or the endpoint and labels of `POST /v1/counters`. `\\xNN` stands for a byte
+    #: that is not printable, `(hidden …)` for a secret, and a final `…` for all after the first 256 bytes.
+    name: str
+    #: Prefix (namespace) of the counter.
+    prefix: str
+    #: In a list, the recent commands, scripts and operations that named the counter. Under load, it is an estimate.
+    commands: Optional[int] = None
+    #: The fields of a hash, in the order of their insertion. Omitted unless the counter is a hash.
+    fields: Optional[list[CounterField]] = None
+    #: Milliseconds until the counter expires. Omitted if it never does, or does not exist.
+    ttl_ms: Optional[int] = None
+    #: The counter's number, as `GET` returns it. Omitted unless it holds one number.
+    value: Optional[str] = None
+
+
+@dataclass(frozen=True)
 class CounterResult:
     """The counter after an operation, or before its deletion."""
 
@@ -928,6 +978,20 @@ class CounterResult:
     error: Optional[Problem] = None
     #: Milliseconds until the counter expires. Omitted if it never does.
     ttl_ms: Optional[int] = None
+
+
+@dataclass(frozen=True)
+class CounterSteps:
+    """Statistics of steps. A step is a command, a script or a transaction, or the commands of a pipeline on one hash
+    tag.
+    """
+
+    #: Number of steps that were committed.
+    completed: int
+    #: Number of steps that failed because the cluster was overloaded, full or unavailable.
+    failed: int
+    #: Latencies of the completed steps.
+    latency_ms: LatencyStats
 
 
 @dataclass(frozen=True)

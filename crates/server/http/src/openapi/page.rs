@@ -4,8 +4,9 @@ use serde_json::Value;
 use tollgate_test_support::generated::{code_list, table};
 
 /// The sections of the page, each with the first path segments (after `/v1`) of its routes.
-const TOPICS: [(&str, &[&str]); 8] = [
-    ("Decisions", &["acquire", "acquire_many", "explain", "reserve", "settle", "renew", "pipeline", "counters"]),
+const TOPICS: [(&str, &[&str]); 9] = [
+    ("Decisions", &["acquire", "acquire_many", "explain", "reserve", "settle", "renew", "pipeline"]),
+    ("Counters", &["counters", "counter"]),
     (
         "Limits and buckets",
         &[

@@ -12,7 +12,10 @@ export const spaceText = ({ prefix, database }) =>
   `${prefix} · ${database == null ? "HTTP API" : `database ${database}`}`;
 
 /** @param {Counter} counter */
-export const spaceOf = (counter) => [h("div", userText(spaceText(counter))), labelChips(counter.labels)];
+export const spaceOf = (counter) => [
+  h("div", userText(spaceText(counter))),
+  Object.keys(counter.labels).length > 0 && labelChips(counter.labels),
+];
 
 /** A value stays text, because a number could round it. @param {Counter} counter */
 export function valueOf({ exists, value, fields = [] }) {
