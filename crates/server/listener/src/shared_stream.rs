@@ -46,8 +46,8 @@ struct Shared {
     used_us: AtomicU64,
     /// Time at which the current write blocked, or 0 if none is blocked.
     blocked_us: AtomicU64,
-    /// `None` if the idle timeout always applies.
-    keep_idle: Mutex<Option<KeepIdle>>,
+    /// The arguments of [`SharedStream::keep_idle`]; `None` if the idle timeout always applies.
+    keep_idle: Mutex<Option<(KeepIdle, bool)>>,
     /// `None` until the client has sent something.
     opening: Mutex<Option<Opening>>,
 }
@@ -182,20 +182,21 @@ impl SharedStream {
     }
 
     /// Exempts the connection from the idle timeout while `condition` holds, for clients that do not expect the server to
-    /// close it. It can still be evicted. A dead peer would never time out, so also call [`Self::enable_keepalive`].
+    /// close it. It can still be evicted, though only after other connections if it `is_authorized`. A dead peer would
+    /// never time out, so also call [`Self::enable_keepalive`].
     #[inline]
-    pub fn keep_idle(&self, condition: Option<KeepIdle>) {
-        *self.0.keep_idle.lock() = condition;
+    pub fn keep_idle(&self, condition: Option<KeepIdle>, is_authorized: bool) {
+        *self.0.keep_idle.lock() = condition.map(|condition| (condition, is_authorized));
     }
 
-    /// Returns whether the connection has a condition for [`Self::keep_idle`], without evaluating it.
+    /// Returns whether an authorized connection has a condition for [`Self::keep_idle`], without evaluating it.
     pub(crate) fn is_long_lived(&self) -> bool {
-        self.0.keep_idle.lock().is_some()
+        matches!(*self.0.keep_idle.lock(), Some((_, true)))
     }
 
     fn may_stay_idle(&self) -> bool {
         let condition = self.0.keep_idle.lock().clone();
-        condition.is_some_and(|holds| holds())
+        condition.is_some_and(|(holds, _)| holds())
     }
 
     /// Makes reads fail if the peer disappears without closing the connection.

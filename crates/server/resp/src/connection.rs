@@ -78,7 +78,7 @@ async fn serve_commands(
     let mut is_first_read = true;
     socket.enable_keepalive();
     loop {
-        socket.keep_idle(executor.keep_idle());
+        socket.keep_idle(executor.keep_idle(), executor.session.keep_idle.is_some());
         let read = if input.is_empty() && executor.sentinel.is_subscribed() {
             Box::pin(read_and_publish(executor, &mut input)).await
         } else if input.is_empty() {
