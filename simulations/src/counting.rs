@@ -5,6 +5,7 @@
 //! - A write increments the group's *sequence*, moves an amount from its *debit* to its *credit*, and increments a
 //!   *receipt* of its own. It also applies one random command to the *register*.
 //!   In every third write, a script increments the sequence, because a leader schedules scripts separately.
+//! - In every other group, the debit and the register are hashes, and the keys are in another database.
 //! - Every step returns the group's [`Snapshot`] from before and after it.
 //! - At the end, an *audit* reads all receipts, and so learns which writes were applied.
 
@@ -12,9 +13,9 @@ use std::sync::{Arc, OnceLock};
 
 use tokio::time::Instant;
 use tollgate_counters::{
-    Call, CounterStep, Operation, Reply, Script, ScriptCall, ScriptRunner, Slot, StepClock, StepKey,
+    Call, CounterStep, HashOperation, Operation, Reply, Script, ScriptCall, ScriptRunner, Slot, StepClock, StepKey,
 };
-use tollgate_limiter::Key;
+use tollgate_limiter::{Database, FieldName, Key, Number};
 use tollgate_node::{AcquireError, Node, NodeId};
 
 use crate::kernel::{Ms, World};
@@ -80,12 +81,13 @@ pub(crate) struct Observed {
 }
 
 /// The values of a group at one instant. An absent key counts as 0, except for the register.
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Snapshot {
     pub(crate) sequence: i64,
     pub(crate) debit: i64,
     pub(crate) credit: i64,
-    pub(crate) register: Option<i64>,
+    /// The reply to `GET` or `HGETALL`; `None` if the key is absent.
+    pub(crate) register: Option<Reply>,
     /// The register's remaining lifetime, if it expires.
     pub(crate) ttl_ms: Option<i64>,
     /// The shard's clock.
@@ -113,7 +115,7 @@ impl Counting {
         if self.is_sending && self.random.happens(if last.is_some() { 400_000 } else { 25_000 }) {
             let group = last.unwrap_or_else(|| self.random.within(0..=GROUPS as u64 - 1) as usize);
             let node = **self.random.one_of(&Vec::from_iter(world.machines.keys()));
-            let kind = self.draw_kind();
+            let kind = self.draw_kind(has_hashes(world, group));
             self.send(world, node, group, kind);
         }
     }
@@ -138,19 +140,22 @@ impl Counting {
         self.tags[group]
     }
 
-    fn draw_kind(&mut self) -> Kind {
+    fn draw_kind(&mut self, has_hashes: bool) -> Kind {
         let random = &mut self.random;
         let (amount, ttl_ms) = (random.within(0..=2_000) as i64 - 1_000, *random.one_of(&[30, 300, 3_000]));
-        let commands = [
-            Operation::increment(REGISTER, 1),
-            Operation::increment(REGISTER, amount),
-            Operation::set(REGISTER, amount, None),
-            Operation::set(REGISTER, amount, Some(ttl_ms)),
-            Operation::set_if_absent(REGISTER, amount, Some(ttl_ms)),
-            Operation::expire(REGISTER, ttl_ms),
-            Operation::expire_if_unset(REGISTER, ttl_ms),
-            Operation::delete(REGISTER),
-        ];
+        let writes = if has_hashes {
+            hash_writes(amount).map(|write| Operation::Hash(REGISTER, write))
+        } else {
+            [
+                Operation::increment(REGISTER, 1),
+                Operation::increment(REGISTER, amount),
+                Operation::set(REGISTER, amount, None),
+                Operation::set(REGISTER, amount, Some(ttl_ms)),
+                Operation::set_if_absent(REGISTER, amount, Some(ttl_ms)),
+            ]
+        };
+        let lifetimes = [Operation::expire(REGISTER, ttl_ms), Operation::expire_if_unset(REGISTER, ttl_ms)];
+        let commands = [&writes[..], &lifetimes, &[Operation::delete(REGISTER)]].concat();
         if random.happens(350_000) {
             Kind::Read
         } else {
@@ -159,12 +164,15 @@ impl Counting {
     }
 
     fn send(&mut self, world: &World, node: NodeId, group: usize, kind: Kind) {
-        let index = self.steps.len();
+        let (index, has_hashes) = (self.steps.len(), has_hashes(world, group));
         let (receipts, commands) = match &kind {
             Kind::Read => (Vec::new(), Vec::new()),
             Kind::Write { amount, command } => {
                 let changes = [(SEQUENCE, 1), (DEBIT, -amount), (CREDIT, *amount)];
-                let increments = changes.map(|(key, amount)| Operation::increment(key, amount));
+                let increments = changes.map(|(key, amount)| match key {
+                    DEBIT if has_hashes => Operation::Hash(key, HashOperation::Increment(field(0), amount)),
+                    _ => Operation::increment(key, amount),
+                });
                 (vec![index], [&increments[..], &[command.clone(), Operation::increment(FIRST_RECEIPT, 1)]].concat())
             }
             Kind::Audit(writes) => (writes.clone(), Vec::new()),
@@ -173,8 +181,10 @@ impl Counting {
         let numbers = (0..FIRST_RECEIPT.into()).chain(receipts.iter().map(|index| usize::from(FIRST_RECEIPT) + index));
         let keys = numbers.map(|number| StepKey { key: self.key(group, number), distant_window: None }).collect();
         let reads = (FIRST_RECEIPT..).take(receipts.len()).map(Operation::get);
-        let calls = Snapshot::calls().into_iter().chain(commands).chain(reads).chain(Snapshot::calls());
-        let mut step = CounterStep { keys, tenant: None, calls: calls.map(Call::Command).collect() };
+        let calls =
+            Snapshot::calls(has_hashes).into_iter().chain(commands).chain(reads).chain(Snapshot::calls(has_hashes));
+        let database = Database(has_hashes.into());
+        let mut step = CounterStep { keys, tenant: None, database, calls: calls.map(Call::Command).collect() };
         if matches!(kind, Kind::Write { .. }) && index.is_multiple_of(3) {
             step.calls[SNAPSHOT_CALLS] = Call::Script(SequenceScript::call());
         }
@@ -192,6 +202,28 @@ impl Counting {
         let bits = hash.as_bytes().first_chunk().expect("a hash has 32 bytes");
         Key::from_bits(u128::from_le_bytes(*bits)).in_shard_of(self.tags[group])
     }
+}
+
+/// A cluster stores no hashes while it has a member of the previous release.
+fn has_hashes(world: &World, group: usize) -> bool {
+    group % 2 == 1 && world.settings.scenario.upgraded_at == 0
+}
+
+/// Returns one of five names, so that a hash is sometimes full.
+fn field(number: i64) -> FieldName {
+    FieldName::from(["tokens", "last", "start", "end", "count"][number.rem_euclid(5) as usize].as_bytes())
+}
+
+/// Returns writes that add, change and remove fields. Several decimals need a larger slot than integers do.
+fn hash_writes(amount: i64) -> [HashOperation; 5] {
+    let decimal = Number::parse(format!("{amount}.25").as_bytes()).expect("a decimal");
+    [
+        HashOperation::Increment(field(amount), 1),
+        HashOperation::Set(vec![(field(amount), Number::Integer(amount)), (field(amount / 5), Number::Integer(1))]),
+        HashOperation::Set(vec![(field(amount), decimal), (field(amount / 5), decimal)]),
+        HashOperation::SetIfAbsent(Box::new((field(amount), decimal))),
+        HashOperation::Delete(vec![field(amount)]),
+    ]
 }
 
 /// Stands in for the interpreter, whose bound on processor time is not deterministic.
@@ -228,8 +260,12 @@ impl Observed {
 }
 
 impl Snapshot {
-    fn calls() -> [Operation; SNAPSHOT_CALLS] {
-        let [sequence, debit, credit, register] = [SEQUENCE, DEBIT, CREDIT, REGISTER].map(Operation::get);
+    fn calls(has_hashes: bool) -> [Operation; SNAPSHOT_CALLS] {
+        let [sequence, mut debit, credit, mut register] = [SEQUENCE, DEBIT, CREDIT, REGISTER].map(Operation::get);
+        if has_hashes {
+            debit = Operation::Hash(DEBIT, HashOperation::Get(field(0)));
+            register = Operation::Hash(REGISTER, HashOperation::GetAll);
+        }
         [sequence, debit, credit, register, Operation::ttl_ms(REGISTER), Operation::Time]
     }
 
@@ -238,7 +274,8 @@ impl Snapshot {
         let [sequence, debit, credit, seconds, micros] =
             [sequence, debit, credit, &time[0], &time[1]].map(|reply| number(reply).unwrap_or(0));
         let (ttl_ms, now_ms) = (number(ttl).filter(|ttl_ms| *ttl_ms >= 0), seconds * 1_000 + micros / 1_000);
-        Self { sequence, debit, credit, register: number(register), ttl_ms, now_ms }
+        let register = (*ttl != Reply::Integer(-2)).then(|| register.clone());
+        Self { sequence, debit, credit, register, ttl_ms, now_ms }
     }
 }
 

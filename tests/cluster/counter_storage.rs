@@ -1,4 +1,4 @@
-//! Tests through the Redis port that counters survive what buckets do, and that they share the memory cap.
+//! Tests through the Redis port that counters survive what buckets do, and that they take half of the memory cap.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -31,6 +31,9 @@ fn store(place: &Place) {
         assert_eq!(client.pipeline(&commands), ["OK"; KEYS]);
     }
     assert_eq!([client.call("INCR deleted"), client.call("DEL deleted")], [1, 1]);
+
+    assert_eq!(client.call("SELECT 2"), "OK");
+    assert_eq!(client.pipeline(&Vec::from_iter((0..KEYS).map(|key| format!("HSET hash:{key} b 0.50 a 7")))), [2; KEYS]);
 }
 
 #[track_caller]
@@ -44,6 +47,10 @@ fn assert_stored(place: &Place) {
         assert!(ttls.iter().all(|ttl| ttl.as_i64().is_some_and(|ttl| expected.contains(&ttl))), "{name}: {ttls:?}");
     }
     assert_eq!(client.call("GET deleted"), Value::Null);
+
+    assert_eq!(client.call("SELECT 2"), "OK");
+    let hashes = client.pipeline(&Vec::from_iter((0..KEYS).map(|key| format!("HGETALL hash:{key}"))));
+    assert_eq!(hashes, vec![json!(["b", "0.50", "a", "7"]); KEYS]);
 }
 
 /// A client that increments its own keys, and checks each reply against the last.
@@ -137,7 +144,7 @@ async fn a_full_backup_and_a_recovery_keep_counters_and_report_them() {
     output(&mut offline(folder, &format!("backup --full full --url {}", cluster.urls()[0])), 0);
     cluster.numbers().for_each(|node| cluster.kill(node));
 
-    let buckets = format!("buckets in use: {}", KINDS.len() * KEYS);
+    let buckets = format!("buckets in use: {}", (KINDS.len() + 1) * KEYS);
     let summary = output(&mut offline(folder, "backup --verify full"), 0);
     assert!(summary.contains(&buckets), "{summary}");
     output(&mut offline(folder, "restore full --data new-1"), 0);
@@ -153,8 +160,8 @@ async fn a_full_backup_and_a_recovery_keep_counters_and_report_them() {
 }
 
 #[tokio::test]
-async fn counters_fill_the_memory_cap_are_never_evicted_and_expire_on_an_idle_node() {
-    let place = patient_places(1).remove(0).with_resp().with("TOLLGATE_MAX_BUCKETS", "32");
+async fn counters_fill_half_of_the_memory_cap_are_never_evicted_and_expire_on_an_idle_node() {
+    let place = patient_places(1).remove(0).with_resp().with("TOLLGATE_MAX_BUCKETS", "64");
     let mut cluster = Cluster::of(std::slice::from_ref(&place)).await;
     let mut client = RespClient::connect(&place.resp());
     let replies = Vec::from_iter((0..40).map(|key| client.call(&format!("INCR hits:{key}"))));

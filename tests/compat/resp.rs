@@ -53,7 +53,9 @@ impl Session {
         let mut client = RespClient::connect(&address);
         let mut replies = BufReader::new(client.socket().try_clone().expect("a socket can be cloned"));
         let mut breaks = Vec::new();
-        for Exchange { command, reply: recorded } in &self.exchanges {
+        // A later release may add a command.
+        let is_known = |exchange: &&Exchange| !exchange.reply[0].starts_with("-ERR unknown command");
+        for Exchange { command, reply: recorded } in self.exchanges.iter().filter(is_known) {
             let filled = variables.iter().fold(command.clone(), |text, (name, value)| text.replace(name, value));
             client.send(RespClient::encode(&filled));
             let current = read_reply(&mut replies);

@@ -89,6 +89,7 @@ const PATHS: &[&str] = &[
     "/v1/cluster/tokens",
     "/v1/counter",
     "/v1/counters",
+    "/v1/counters/prune",
     "/v1/decisions",
     "/v1/doctor",
     "/v1/drain",

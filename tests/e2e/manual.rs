@@ -56,7 +56,7 @@ examples! {
     migration: "docs/guides/migration.md", after [], prints ["[1, 2, 3]"], errors [];
     optimiser: "docs/guides/optimiser.md", after [NODE], prints ["invalidated", "wrote report.json"], errors [];
     python_package: "docs/guides/python.md", after [], prints ["\n200\n"], errors ["429"];
-    redis_clients: "docs/guides/redis-clients.md", after [], prints ["0,16,", "1,1\n1\n", "1,99,0,", "30,10,20,0"], errors [];
+    redis_clients: "docs/guides/redis-clients.md", after [], prints ["would delete 1 of 2 counters", "0,16,", "1,1\n1\n", "1,99,0,", "30,10,20,0", "1,4,0,"], errors [];
     cluster: "docs/operations/cluster.md", after [], prints ["127.0.0.1:9103"], errors [];
     monitoring: "docs/operations/monitoring.md", after [], prints ["runbook.md#breaches", "exit 1"], errors [];
     recovery: "docs/operations/recovery.md", after [], prints ["holds a new cluster", "resumed the cluster", "completed  40        40", "$19.875"], errors [];

@@ -57,14 +57,14 @@ async fn an_unsupported_command_is_reported_everywhere_without_its_arguments() {
     let token = node.post("/v1/tokens", json!({"name": "shop", "scopes": ["acquire"]})).await.body["token"].clone();
     let auth = format!("AUTH {}", token.as_str().expect("the token is created"));
     client.pipeline(&[&auth, "CLIENT SETNAME web", "CLIENT SETINFO lib-name ioredis"]);
-    client.pipeline(&["hset private field 1"; 5]);
+    client.pipeline(&["sadd private member"; 5]);
 
-    let labels = "command=HSET,reason=unsupported,client=127.0.0.1,client_name=web,library=ioredis,token=shop";
+    let labels = "command=SADD,reason=unsupported,client=127.0.0.1,client_name=web,library=ioredis,token=shop";
     assert_eq!(series(&node).await, [format!("{{{labels}}} 5")]);
-    let named = "HSET from 127.0.0.1 (name web, library ioredis, token shop)";
+    let named = "SADD from 127.0.0.1 (name web, library ioredis, token shop)";
     assert!(matches!(&findings(&node).await[..], [only] if only.contains(&format!("rejected {named} 5 times"))));
     let expected = json!({
-        "command": "HSET", "reason": "unsupported",
+        "command": "SADD", "reason": "unsupported",
         "client": "127.0.0.1", "client_name": "web", "library": "ioredis", "token": "shop",
     });
     assert_eq!(alerts(&node).await, [expected]);

@@ -6,6 +6,7 @@ mod busiest_counters;
 mod commands;
 mod counters;
 mod failover;
+mod flush;
 mod idle;
 mod input;
 mod keys;

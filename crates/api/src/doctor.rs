@@ -17,7 +17,7 @@ pub struct DoctorReport {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct DoctorCheck {
     /// `nodes`, `clocks`, `disks`, `sync`, `network`, `versions`, `placement`, `certificates`, `access`, `receivers`,
-    /// `proxies`, `redis_clients`, `limits`, `master_key` or `backups`.
+    /// `proxies`, `redis_clients`, `counters`, `limits`, `master_key` or `backups`.
     pub name: String,
     /// The worst status of the findings, or `ok` if there are none.
     pub status: DoctorStatus,

@@ -28,6 +28,7 @@ mod bucket;
 mod cluster;
 mod correction;
 mod counter_list;
+mod counter_pruning;
 mod counters;
 mod doctor;
 mod explanation;
@@ -112,6 +113,7 @@ pub use correction::{
     CorrectionAnswer, CorrectionRequest, CreditsAnswer, CreditsRequest, ReconcileAnswer, ReconcileRequest,
 };
 pub use counter_list::{CounterField, CounterList, CounterReading, CounterSteps};
+pub use counter_pruning::{LONG_LIFETIME_MS, PruneCountersAnswer, PruneCountersRequest};
 pub use counters::{
     CounterAction, CounterOperation, CounterResult, CountersAnswer, CountersRequest, MAX_COUNTER_OPERATIONS,
 };

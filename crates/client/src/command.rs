@@ -46,7 +46,7 @@ pub use arguments::{
     RedisCommand, RedisImportArguments, SettleArguments, SilenceArguments, StatsArguments, Subject, TokensArguments,
     TokensCommand,
 };
-pub use counters::{CounterArguments, CountersArguments, CountersCommand};
+pub use counters::{CounterArguments, CountersArguments, CountersCommand, PruneCountersArguments};
 pub use doctor::DoctorArguments;
 pub use failure::Failure;
 pub use full_backup::FullBackupArguments;

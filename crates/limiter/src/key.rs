@@ -157,7 +157,8 @@ impl Key {
     }
 
     /// Moves the key into `shard`, of `shards`. This replaces nine of its bits.
-    pub(crate) fn in_shard(self, shard: ShardId, shards: u32) -> Self {
+    #[must_use]
+    pub fn in_shard(self, shard: ShardId, shards: u32) -> Self {
         // The lower half of the second word selects the shard, and each shard spans more values than the offset.
         let first = (u64::from(shard) << 32).div_ceil(u64::from(shards));
         let offset = self.0[1] % ((1 << 31) / u64::from(MAX_SHARDS));
@@ -187,7 +188,12 @@ impl Key {
 
     /// A segment index below `segments`, independent of [`Key::slot`].
     pub(crate) fn segment(self, segments: usize) -> usize {
-        scale(self.0[1], segments)
+        segment_at(self.rank(), segments)
+    }
+
+    /// The key's place in a scan of a table. [`Key::segment`] is monotonic in this value.
+    pub(crate) fn rank(self) -> u64 {
+        self.0[1]
     }
 
     /// Returns a key of the same segment at an unrelated position. Applying it twice restores the key.
@@ -204,6 +210,11 @@ impl Key {
 /// Returns the home slot of `position` in a segment with `slots` slots.
 pub(crate) fn slot_at(position: u64, slots: usize) -> usize {
     scale(position, slots)
+}
+
+/// Returns the segment of the keys with this [`Key::rank`].
+pub(crate) fn segment_at(rank: u64, segments: usize) -> usize {
+    scale(rank, segments)
 }
 
 /// Maps `hash` evenly onto `0..buckets` without a division (Lemire 2019).

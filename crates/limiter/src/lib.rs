@@ -71,6 +71,7 @@ mod limits;
 mod lockout;
 mod number;
 mod permits;
+mod plain_counter;
 mod planted;
 mod refunds;
 mod region;
@@ -93,8 +94,8 @@ pub use gcra::Pace;
 pub use key::{BucketId, Key, LimitId, MAX_SHARDS, ShardId};
 pub use labels::{Grouping, Network, Pattern, Patterns, Selector, endpoint_of_route, flatten_parameters};
 pub use leader::{
-    AcquireOrigin, Budget, Correction, CounterRefusal, CrashTerms, Credit, DecisionMode, GroupLoad, Leader,
-    LeaderOptions, ToppedUp,
+    AcquireOrigin, Budget, Correction, CounterRefusal, CounterScan, CrashTerms, Credit, DecisionMode, GroupLoad,
+    Leader, LeaderOptions, ToppedUp,
 };
 pub use limit::{
     Algorithm, BUDGET_UNITS, COST_UNIT, Consistency, Entitlement, Limit, LimitName, OnUnavailable, Origin, RateBy,
@@ -103,8 +104,11 @@ pub use limit::{
 pub use limit_error::LimitError;
 pub use limits::{Limits, MAX_LIMITS, Matched, Selected};
 pub use lockout::Lockout;
-pub use number::{Counter, Decimal, MAX_DECIMAL_BYTES, Number};
+pub use number::{Decimal, MAX_DECIMAL_BYTES, Number};
 pub use permits::PermitId;
+pub use plain_counter::{
+    Counter, CounterFilter, CounterValue, Database, Field, FieldName, MAX_FIELD_NAME_BYTES, MAX_FIELDS,
+};
 pub use planted::Planted;
 pub use region::Region;
 pub use reservation::{Receipt, SettleError, Settled, Settlement, SettlementId, SettlementRecord, SpentAt};

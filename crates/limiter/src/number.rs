@@ -1,4 +1,4 @@
-//! The value of a counter: a number, and optionally an expiry.
+//! The number in a counter, or in a field of a hash.
 //!
 //! # Invariants
 //!
@@ -14,21 +14,12 @@ pub const MAX_DECIMAL_BYTES: usize = 31;
 /// The characters of a [`Decimal`]. Each is stored in four bits, as its position plus one.
 const SYMBOLS: &[u8; 15] = b"0123456789+-.eE";
 
-/// The value of a key.
-#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
-pub struct Counter {
-    /// The number.
-    pub number: Number,
-    /// The last millisecond of the shard's clock in which the counter exists; `None` if it never expires.
-    pub expires_ms: Option<i64>,
-}
-
-/// The number of a [`Counter`].
+/// A number that a client has stored.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub enum Number {
     /// An integer, which can be incremented.
     Integer(i64),
-    /// Any other number, which can only be read and replaced.
+    /// Any other number.
     Decimal(Decimal),
 }
 
@@ -37,13 +28,6 @@ pub enum Number {
 pub struct Decimal {
     /// Two characters in each byte, padded with zeros. The first byte is never zero.
     packed: [u8; 16],
-}
-
-impl Counter {
-    /// Returns whether the counter no longer exists at this millisecond of the shard's clock.
-    pub fn is_expired(&self, now_ms: i64) -> bool {
-        self.expires_ms.is_some_and(|expires_ms| expires_ms < now_ms)
-    }
 }
 
 impl Number {

@@ -271,6 +271,8 @@ tollgate_planted_bugs::planted! {
     HandoverDropsCounters = "handover-drops-counters",
     /// A commit drops a counter from the leader's memory, although it has a newer write.
     CommitDropsNewerWrites = "commit-drops-newer-writes",
+    /// A replica stores the fields of a hash in the order of their names.
+    HashFieldsSorted = "hash-fields-sorted",
     /// A step that may still commit is reported as not run.
     UnknownCountRetried = "unknown-count-retried",
     /// A bucket's month starts on a changed day, although the previous one has ended less than a month before.

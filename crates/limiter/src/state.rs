@@ -9,6 +9,7 @@
 //! - A takeover counts all grants of earlier leaders as spent, as far as they could have been.
 
 mod command;
+mod counter_record;
 mod counter_table;
 mod expired;
 mod limit_state;
@@ -20,8 +21,9 @@ use std::collections::BTreeSet;
 
 pub use command::{Applied, Command, Grants, LimitSpec};
 pub(crate) use command::{HandoverData, Reset};
-pub use counter_table::CounterWrites;
-pub(crate) use counter_table::{CounterRecord, CounterTable, disown};
+pub(crate) use counter_record::CounterRecord;
+pub use counter_record::CounterWrites;
+pub(crate) use counter_table::{CounterTable, disown};
 pub(crate) use expired::{Expired, share_of};
 use expired::{MANY_ONE_IN, SAMPLED_KEYS};
 pub(crate) use limit_state::{

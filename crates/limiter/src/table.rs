@@ -1,9 +1,11 @@
 //! A compact hash table for buckets that resizes incrementally to avoid long pauses.
 
+use std::ops::RangeInclusive;
+
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::Key;
-use crate::key::slot_at;
+use crate::key::{segment_at, slot_at};
 
 /// Number of segments per table. Each grows independently, so the longest pause is the copy of one segment: about 0.1
 /// ms with ten million buckets on a node.
@@ -137,6 +139,15 @@ impl<V: Default> Table<V> {
         slots.filter(|(key, _)| *key != Key::VACANT).map(|(key, value)| (*key, value))
     }
 
+    /// Iterates over the keys whose [`Key::rank`] is in a range. It reads only the segments that can hold them.
+    pub(crate) fn range(&self, ranks: RangeInclusive<u64>) -> impl Iterator<Item = (Key, &V)> {
+        let segments = self.segments.get(segment_at(*ranks.start(), SEGMENTS)..=segment_at(*ranks.end(), SEGMENTS));
+        let slots = segments.into_iter().flatten().flat_map(|segment| &segment.slots);
+        slots
+            .filter(move |(key, _)| *key != Key::VACANT && ranks.contains(&key.rank()))
+            .map(|(key, value)| (*key, value))
+    }
+
     /// Iterates over all keys with mutable references to their values.
     pub fn iter_mut(&mut self) -> impl Iterator<Item = (Key, &mut V)> {
         let slots = self.segments.iter_mut().flat_map(|segment| &mut segment.slots);
@@ -208,8 +219,8 @@ impl<V: Default> Table<V> {
     }
 }
 
-/// The length of an arc of a segment that holds about `keys` of its `used` keys.
-fn arc_of(keys: usize, used: usize) -> u64 {
+/// The length of an arc of a ring that holds about `keys` of its `used` keys.
+pub(crate) fn arc_of(keys: usize, used: usize) -> u64 {
     if keys >= used { u64::MAX } else { u64::MAX / used as u64 * keys as u64 }
 }
 

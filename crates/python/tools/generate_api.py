@@ -87,6 +87,7 @@ OPERATIONS = [
     Operation("POST", "/v1/buckets/{limit}/credits", "grant_credits", idempotent=True, labels=True, takes_ms=30_000),
     Operation("POST", "/v1/buckets/{limit}/reconcile", "reconcile_bucket", labels=True, takes_ms=30_000),
     Operation("GET", "/v1/counters", "busiest_counters", takes_ms=5_000),
+    Operation("POST", "/v1/counters/prune", "prune_counters", takes_ms=120_000),
     Operation("GET", "/v1/counter", "counter", labels=True, label_prefix="label.", takes_ms=10_000),
     Operation("DELETE", "/v1/counter", "delete_counter", labels=True, label_prefix="label.", takes_ms=10_000),
     Operation("GET", "/v1/usage/{limit}", "usage", labels=True, without=("format",), takes_ms=20_000),

@@ -1,4 +1,4 @@
-//! Checks that the steps on counters are linearizable, that each is atomic, and that counters expire on time.
+//! Checks that the steps on counters and hashes are linearizable, that each is atomic, and that counters expire on time.
 //!
 //! The sequence that a step observes is its place among the writes of its group. See [`crate::counting`].
 
@@ -78,7 +78,7 @@ fn check_audit<'a>(writes: impl Iterator<Item = &'a Step>, audit: &Acknowledged<
         }
     }
 
-    let found = audit.observed.after;
+    let found = &audit.observed.after;
     let how = || format!("{sequence} writes have moved {credit}, but the audit has found {found:?}");
     ensure((found.sequence, found.credit) == (sequence, credit), ATOMIC, how)
 }
@@ -94,7 +94,7 @@ fn check_order(steps: &[Acknowledged<'_>]) -> Result<(), Violation> {
 
 /// Checks that a step finds what its predecessor has left, unless an unacknowledged write came between them.
 fn check_succession(earlier: &Acknowledged<'_>, later: &Acknowledged<'_>) -> Result<(), Violation> {
-    let (left, found) = (earlier.observed.after, later.observed.before);
+    let (left, found) = (&earlier.observed.after, &later.observed.before);
     let how = || format!("{} follows {}", describe(later.step), describe(earlier.step));
     ensure(found.sequence >= left.sequence, KEPT, how)?;
     if found.sequence > left.sequence {
@@ -103,8 +103,8 @@ fn check_succession(earlier: &Acknowledged<'_>, later: &Acknowledged<'_>) -> Res
 
     let ttl_ms = left.ttl_ms.map(|ttl_ms| ttl_ms - (found.now_ms - left.now_ms));
     let is_expired = ttl_ms.is_some_and(|ttl_ms| ttl_ms < 0);
-    let (register, ttl_ms) = if is_expired { (None, None) } else { (left.register, ttl_ms) };
-    ensure(found == Snapshot { register, ttl_ms, now_ms: found.now_ms, ..left }, KEPT, how)?;
+    let (register, ttl_ms) = if is_expired { (None, None) } else { (left.register.clone(), ttl_ms) };
+    ensure(*found == Snapshot { register, ttl_ms, now_ms: found.now_ms, ..*left }, KEPT, how)?;
 
     // The shard's clock may be late, but it gains only by its machines' drift.
     let passed_ms = later.received.saturating_sub(earlier.step.sent) as i64 + 1;

@@ -74,7 +74,7 @@ def reject_command(node: Node, name: str) -> dict[str, Any]:
     """Sends an unsupported command, and returns its alert once that fires."""
     with resp.connect(node.resp) as connection:
         connection.call(f"CLIENT SETNAME {name}-client")
-        connection.call("HSET key field 1")
+        connection.call("SADD key member")
 
     def firing() -> list[dict[str, Any]]:
         alerts = node.call("GET", "/v1/alerts")["firing"]

@@ -13,7 +13,7 @@ fn the_moving_window_of_limits_fails_and_is_reported() {
 
     let response = application.call("limits/moving-window", "hit ann");
     assert_eq!(status(&response), "500");
-    assert!(response.contains("INCRBY"), "the error does not name what is supported: {response}");
+    assert!(response.contains("sliding_window"), "the error does not point to the recipe: {response}");
     check_reported(node, &["LINDEX", "redis-py"]);
 }
 

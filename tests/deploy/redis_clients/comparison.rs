@@ -214,7 +214,11 @@ fn compare(rounds: usize, command: impl Fn(&mut Rng, usize) -> String) {
         [2, 3].map(|protocol| [&node.resp(), &redis.address].map(|address| Connection::open(address, protocol)));
     let (mut random, mut longest_round) = (Rng::with_seed(1), Duration::ZERO);
     for round in 0..rounds {
-        let commands: Vec<_> = (0..random.usize(1..20)).map(|_| command(&mut random, round)).collect();
+        let mut commands: Vec<_> = (0..random.usize(1..20)).map(|_| command(&mut random, round)).collect();
+        // A transaction that spans several rounds could exceed Tollgate's bound on its scripts.
+        if commands.iter().any(|command| command.starts_with("EVAL")) {
+            commands.push("EXEC".to_owned());
+        }
         let started = Instant::now();
         let [ours, theirs] = pairs[random.usize(..2)].each_mut().map(|connection| connection.pipeline(&commands));
 

@@ -137,7 +137,7 @@ fn connection_commands_and_transactions_reply_as_redis_does() {
         CLIENT ID => 1
         SELECT 0 => OK
         CONFIG GET databases => {"databases":"16"}
-        COMMAND COUNT => 53
+        COMMAND COUNT => 67
         COMMAND INFO increx zadd => [["increx",-2,["write"],1,1,1,[],[],[],[]],null]
         COMMAND INFO get del => [["get",2,["readonly"],1,1,1,*],["del",-2,["write"],1,-1,1,*]]
         COMMAND INFO mget rename => [["mget",-2,["readonly"],1,-1,1,*],["rename",3,["write"],1,2,1,*]]
@@ -152,7 +152,7 @@ fn connection_commands_and_transactions_reply_as_redis_does() {
         DISCARD => OK
         MULTI => OK
         INCREX k UBOUND 9 EX 9000 => QUEUED
-        HSET k a 1 => -ERR unknown command 'HSET'*
+        SADD k a => -ERR unknown command 'SADD'*
         EXEC => -EXECABORT *
         MULTI => OK
         MULTI => -ERR MULTI calls can not be nested

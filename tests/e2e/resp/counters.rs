@@ -36,6 +36,8 @@ fn counters_are_exact_after_a_crash() {
         SET deleted 1 => OK
         DEL deleted => 1
         SELECT 1 => OK
+        HSET h tokens 0.50 last 17 => 2
+        PEXPIRE h 9900000 => 1
         DECR a => -1";
     check(&mut client, script);
 
@@ -45,7 +47,9 @@ fn counters_are_exact_after_a_crash() {
         TTL b => -1
         TTL {u}:new => 7*
         SELECT 1 => OK
-        GET a => -1"#;
+        HGETALL h => ["tokens","0.50","last","17"]
+        TTL h => 9*
+        MGET h a => [null,"-1"]"#;
     let node = node.kill_and_restart();
     check(&mut RespClient::connect(&node.resp()), script);
 }
@@ -225,7 +229,7 @@ async fn unsupported_commands_are_reported_but_probes_and_the_errors_of_redis_ar
     assert_eq!(reported().await, [""; 0]);
 
     let script = r#"
-        ZADD k 1 a => -ERR unknown command 'ZADD': Tollgate stores only numbers, and supports GET, *
+        ZADD k 1 a => -ERR unknown command 'ZADD': * `algorithm: sliding_window` *#replace-a-sorted-set
         CLUSTER SLOTS => -ERR *
         SET k secret => -ERR the value is not a number*
         INCREX k => -ERR *
@@ -236,11 +240,11 @@ async fn unsupported_commands_are_reported_but_probes_and_the_errors_of_redis_ar
         SETEX k 9 secret => QUEUED
         EXEC => ["-ERR the value is not a number*
         MULTI => OK
-        HSET k a 1 => -ERR unknown command *
+        SADD k a => -ERR unknown command 'SADD': Tollgate stores only numbers, and supports GET, *
         EXEC => -EXECABORT *"#;
     check(&mut client, script);
     let series = reported().await;
-    let commands = ["ZADD", "CLUSTER SLOTS", "SET", "INCREX", "RENAME", "LPUSH", "EVAL", "SETEX", "HSET"];
+    let commands = ["ZADD", "CLUSTER SLOTS", "SET", "INCREX", "RENAME", "LPUSH", "EVAL", "SETEX", "SADD"];
     for command in commands {
         let is_named = |line: &String| [command, "web", "rails"].iter().all(|text| line.contains(&format!("{text:?}")));
         assert!(series.iter().any(is_named), "{command}: {series:#?}");

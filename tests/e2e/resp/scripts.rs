@@ -90,7 +90,11 @@ fn failed_scripts_are_reported_and_deliberate_errors_are_not() {
     let (node, mut client) = start("");
     expect(&mut client, &["EVAL", "return redis.error_reply('LIMITED slow down')", "0"], "-LIMITED slow down");
     expect(&mut client, &["EVALSHA", &"0".repeat(40), "0"], "-NOSCRIPT *");
-    expect(&mut client, &["EVAL", "redis.pcall('zadd', KEYS[1], 1, 1) return 1", "1", "k"], "-ERR *'ZADD'*INCR*");
+    expect(
+        &mut client,
+        &["EVAL", "redis.pcall('zadd', KEYS[1], 1, 1) return 1", "1", "k"],
+        "-ERR *'ZADD'*sliding_window*",
+    );
     expect(&mut client, &["EVAL_RO", "return cjson.encode({})", "0"], "-ERR *'cjson'*");
     expect(&mut client, &["SCRIPT", "LOAD", "return ("], "-ERR Error compiling script*");
 

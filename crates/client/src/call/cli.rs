@@ -8,6 +8,9 @@ use tollgate_api::{
 
 use super::{Call, CallBody, RESTORE_MS, json, present};
 
+/// The time that a node may take to scan millions of counters.
+const PRUNING_MS: u64 = 120_000;
+
 impl Call {
     /// Takes up to 20 seconds, and can wait for three other replays.
     pub(crate) fn replay(request: &ReplayRequest, replaces: bool) -> Self {
@@ -62,6 +65,11 @@ impl Call {
     /// Not idempotent: a retry would erase the hits since the first attempt.
     pub(crate) fn delete_counter(query: Vec<(String, String)>) -> Self {
         Self { method: Method::DELETE, is_idempotent: false, ..Self::counter(query) }
+    }
+
+    pub(crate) fn prune_counters(request: &tollgate_api::PruneCountersRequest) -> Self {
+        let call = Self::new(Method::POST, ["v1", "counters", "prune"]);
+        Self { body: Some(json(request)), wait_ms: PRUNING_MS, ..call }
     }
 
     pub(crate) fn doctor() -> Self {

@@ -491,7 +491,7 @@ pub(super) fn milliseconds_or_none(text: &str) -> Result<u64, String> {
     if text == "0s" { Ok(0) } else { milliseconds(text) }
 }
 
-fn milliseconds(text: &str) -> Result<u64, String> {
+pub(super) fn milliseconds(text: &str) -> Result<u64, String> {
     let period: Period = text.parse().map_err(|error: PeriodError| error.to_string())?;
     let nanos = period.nanos().ok_or("this unit has no fixed length; use days")?;
     u64::try_from(nanos / 1_000_000).ok().filter(|millis| *millis > 0).ok_or("must be at least 1ms".to_owned())

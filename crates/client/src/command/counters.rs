@@ -1,6 +1,7 @@
 //! The arguments of `tollgate counters`, and their API calls.
 
 use clap::{Args, Subcommand};
+use tollgate_api::PruneCountersRequest;
 
 use super::arguments::{self, Label};
 use super::failure::Failure;
@@ -23,6 +24,25 @@ pub enum CountersCommand {
     Get(CounterArguments),
     /// Delete a counter
     Delete(CounterArguments),
+    /// Delete the counters of all prefixes that never expire, or only after years
+    Prune(PruneCountersArguments),
+}
+
+/// Arguments of `counters prune`.
+#[derive(Args, Clone, Debug, PartialEq, Eq)]
+pub struct PruneCountersArguments {
+    /// Delete the counters that have more than this time left, such as 30d, or no expiry [default: 750d]
+    #[arg(long = "outliving", value_name = "DURATION", value_parser = arguments::milliseconds)]
+    outlives_ms: Option<u64>,
+    /// Delete only in this database [default: all]
+    #[arg(long, value_name = "N")]
+    database: Option<u64>,
+    /// Delete the counters of the HTTP API and the Node.js stores instead, including their permanent blocks
+    #[arg(long, conflicts_with = "database")]
+    http: bool,
+    /// Only count them
+    #[arg(long)]
+    pub(super) dry_run: bool,
 }
 
 /// Arguments that identify a counter.
@@ -59,6 +79,9 @@ impl CountersArguments {
             CountersCommand::List => Call::counters(),
             CountersCommand::Get(counter) => Call::counter(counter.to_query()?),
             CountersCommand::Delete(counter) => Call::delete_counter(counter.to_query()?),
+            &CountersCommand::Prune(PruneCountersArguments { outlives_ms, database, http, dry_run }) => {
+                Call::prune_counters(&PruneCountersRequest { outlives_ms, database, http, dry_run })
+            }
         })
     }
 }

@@ -57,6 +57,8 @@ Examples:
   tollgate counters delete rl:mallory
   tollgate counters delete rl:mallory --database 3 --prefix shop --label team=red
   tollgate counters delete --id 9f86d081884c7d65
+  tollgate counters prune --dry-run
+  tollgate counters prune --outliving 30d --database 3
 
 Exit code: 0 success, 2 error or no such counter";
 

@@ -77,7 +77,12 @@ mod tests {
         let step = |letter: char| {
             let script = Script { source: letter.to_lowercase().to_string().into() };
             let call = ScriptCall { script, keys: Vec::new(), arguments: Vec::new(), is_read_only: false };
-            let step = CounterStep { keys: Vec::new(), tenant: None, calls: vec![Call::Script(call)] };
+            let step = CounterStep {
+                keys: Vec::new(),
+                tenant: None,
+                database: Default::default(),
+                calls: vec![Call::Script(call)],
+            };
             ScriptStep { step: Arc::new(step), waiter: letter, arrived_ns }
         };
         letters.chars().map(step).collect()

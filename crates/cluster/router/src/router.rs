@@ -230,6 +230,12 @@ impl Router {
         self.stopping.send_replace(true);
     }
 
+    /// Returns one key of each shard.
+    pub fn shard_keys(&self) -> impl Iterator<Item = Key> {
+        let shards = self.shards.slots.len() as u32;
+        (0..shards).map(move |shard| Key::from_bits(1).in_shard(shard, shards))
+    }
+
     /// The node that leads the shard of this key, as far as is known.
     pub fn leader_of(&self, key: Key) -> Option<NodeId> {
         self.shards.leader(self.shards.shard(key))

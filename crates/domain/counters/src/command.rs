@@ -3,7 +3,7 @@
 use tollgate_limiter::{MAX_DECIMAL_BYTES, Number};
 
 use crate::operation::NOT_AN_INTEGER;
-use crate::{Deadline, ExpireOptions, Lifetime, Operation, Positions, Reply, SetOptions, SetReply};
+use crate::{Deadline, ExpireOptions, Float, HashSyntax, Lifetime, Operation, Positions, Reply, SetOptions, SetReply};
 
 /// Maximum bytes of an argument that an error message repeats.
 const MAX_SHOWN_BYTES: usize = 128;
@@ -38,6 +38,10 @@ pub enum Syntax {
     Increment,
     /// `DECR key` and `DECRBY key amount`.
     Decrement,
+    /// `INCRBYFLOAT key amount`.
+    IncrementByFloat,
+    /// A command on a hash.
+    Hash(HashSyntax),
     /// `EXPIRE key time [NX|XX|GT|LT]`, and its forms with another unit.
     Expire(TimeUnit),
     /// `GET key`.
@@ -84,7 +88,7 @@ const fn command(name: &'static str, arity: i64, syntax: Syntax, summary: &'stat
 }
 
 /// All commands on counters, the most frequent first.
-pub static COUNTER_COMMANDS: [CounterCommand; 22] = [
+pub static COUNTER_COMMANDS: [CounterCommand; 34] = [
     command("incr", 2, Syntax::Increment, "Adds 1 to a counter."),
     command("incrby", 3, Syntax::Increment, "Adds an integer to a counter."),
     command("expire", -3, Syntax::Expire(TimeUnit::Seconds), "Sets a counter's lifetime in seconds."),
@@ -97,6 +101,13 @@ pub static COUNTER_COMMANDS: [CounterCommand; 22] = [
     command("mget", -2, Syntax::GetEach, "Returns the values of counters."),
     command("del", -2, Syntax::Delete, "Deletes counters, and resets token buckets."),
     command("unlink", -2, Syntax::Delete, "Deletes keys, as DEL does."),
+    command("hmget", -3, Syntax::Hash(HashSyntax::GetEach), "Returns fields of a hash."),
+    command("hgetall", 2, Syntax::Hash(HashSyntax::GetAll), "Returns all fields of a hash, in their order."),
+    command("hset", -4, Syntax::Hash(HashSyntax::Set), "Sets fields of a hash, which holds up to four numbers."),
+    command("hmset", -4, Syntax::Hash(HashSyntax::SetWithStatus), "Sets fields, as HSET does."),
+    command("hget", 3, Syntax::Hash(HashSyntax::Get), "Returns a field of a hash."),
+    command("hincrby", 4, Syntax::Hash(HashSyntax::Increment), "Adds an integer to a field of a hash."),
+    command("incrbyfloat", 3, Syntax::IncrementByFloat, "Adds a decimal to a counter."),
     command("decr", 2, Syntax::Decrement, "Subtracts 1 from a counter."),
     command("decrby", 3, Syntax::Decrement, "Subtracts an integer from a counter."),
     command("setex", 4, Syntax::SetExpiring(TimeUnit::Seconds), "Sets a counter and its lifetime in seconds."),
@@ -104,10 +115,37 @@ pub static COUNTER_COMMANDS: [CounterCommand; 22] = [
     command("setnx", 3, Syntax::SetIfAbsent, "Sets a counter unless it exists."),
     command("expireat", -3, Syntax::Expire(TimeUnit::UnixSeconds), "Sets a counter's expiry in Unix seconds."),
     command("pexpireat", -3, Syntax::Expire(TimeUnit::UnixMilliseconds), "Sets a counter's expiry in Unix ms."),
+    command("hincrbyfloat", 4, Syntax::Hash(HashSyntax::IncrementByFloat), "Adds a decimal to a field of a hash."),
+    command("hsetnx", 4, Syntax::Hash(HashSyntax::SetIfAbsent), "Sets a field of a hash unless it exists."),
+    command("hdel", -3, Syntax::Hash(HashSyntax::Delete), "Deletes fields of a hash."),
+    command("hexists", 3, Syntax::Hash(HashSyntax::Exists), "Tells whether a hash has a field."),
+    command("hlen", 2, Syntax::Hash(HashSyntax::Length), "Counts the fields of a hash."),
     command("persist", 2, Syntax::Persist, "Removes a counter's expiry."),
     command("rename", 3, Syntax::Rename, "Moves a counter to another key with the same hash tag."),
     command("time", 1, Syntax::Time, "Returns the Unix time in seconds and microseconds."),
 ];
+
+/// Returns advice for the sender of a command that Tollgate lacks, if limiters send it for a known purpose.
+pub fn alternative(name: &[u8]) -> Option<&'static str> {
+    const LOGS: [&str; 12] = [
+        "zadd",
+        "zcard",
+        "zcount",
+        "zrange",
+        "zrangebyscore",
+        "zrem",
+        "zremrangebyscore",
+        "zscore",
+        "lindex",
+        "lpush",
+        "ltrim",
+        "rpush",
+    ];
+    LOGS.iter().any(|log| is(name, log)).then_some(
+        "Tollgate has no sorted sets or lists; for a log of recent requests, create a limit with `algorithm: \
+         sliding_window` and call TG.ACQUIRE; see docs/guides/redis-clients.md#replace-a-sorted-set",
+    )
+}
 
 impl Operation {
     /// Parses a command, whose first word is its name. `position` returns a key's position in the step, or an error.
@@ -124,6 +162,7 @@ impl Syntax {
     /// Returns whether commands of this syntax change nothing.
     pub fn is_read_only(self) -> bool {
         matches!(self, Self::Get | Self::GetEach | Self::TtlSeconds | Self::TtlMilliseconds | Self::Exists | Self::Time)
+            || matches!(self, Self::Hash(syntax) if syntax.is_read_only())
     }
 }
 
@@ -150,7 +189,7 @@ impl CounterCommand {
         position: &mut dyn FnMut(&'a [u8]) -> Result<u16, ParseError>,
     ) -> Result<Operation, ParseError> {
         if !self.takes(arguments.len()) {
-            return Err(error(&format!("ERR wrong number of arguments for '{}' command", self.name)));
+            return Err(self.wrong_arity());
         }
         let Some((&key, rest)) = arguments.split_first() else { return Ok(Operation::Time) };
         let mut positions = || arguments.iter().map(|key| position(key)).collect::<Result<Positions, _>>();
@@ -171,6 +210,11 @@ impl CounterCommand {
                     amount = amount.checked_neg().ok_or_else(|| error("ERR decrement would overflow"))?;
                 }
                 Operation::Increment(position(key)?, amount)
+            }
+            Syntax::IncrementByFloat => Operation::IncrementByFloat(position(key)?, Float::parse(rest[0])),
+            Syntax::Hash(syntax) => {
+                let operation = syntax.parse(self, rest)?;
+                Operation::Hash(position(key)?, operation)
             }
             Syntax::Expire(unit) => {
                 let options = expire_options(&rest[1..])?;
@@ -249,7 +293,7 @@ impl CounterCommand {
     }
 
     /// The error omits the value, which may be a secret from an application's cache.
-    fn number(&self, word: &[u8]) -> Result<Number, ParseError> {
+    pub(crate) fn number(&self, word: &[u8]) -> Result<Number, ParseError> {
         Number::parse(word).ok_or_else(|| {
             self.unsupported(&format!(
                 "the value is not a number: Tollgate stores only integers and decimals of up to {MAX_DECIMAL_BYTES} \
@@ -259,13 +303,18 @@ impl CounterCommand {
     }
 
     #[cold]
+    pub(crate) fn wrong_arity(&self) -> ParseError {
+        error(&format!("ERR wrong number of arguments for '{}' command", self.name))
+    }
+
+    #[cold]
     fn invalid_time(&self) -> ParseError {
         error(&format!("ERR invalid expire time in '{}' command", self.name))
     }
 
     #[cold]
     fn unsupported(&self, reason: &str) -> ParseError {
-        ParseError(Reply::Unsupported { command: self.name.to_uppercase(), message: format!("ERR {reason}") })
+        ParseError(Reply::unsupported(self.name, reason))
     }
 }
 
@@ -291,7 +340,7 @@ fn expire_options(words: &[&[u8]]) -> Result<ExpireOptions, ParseError> {
 }
 
 /// Parses an integer as Redis does: without a plus sign or leading zeros.
-fn integer(word: &[u8]) -> Result<i64, ParseError> {
+pub(crate) fn integer(word: &[u8]) -> Result<i64, ParseError> {
     let is_shortest = matches!(word, [b'0'] | [b'1'..=b'9', ..] | [b'-', b'1'..=b'9', ..]);
     let integer = str::from_utf8(word).ok().filter(|_| is_shortest).and_then(|text| text.parse().ok());
     integer.ok_or_else(|| error(NOT_AN_INTEGER))
@@ -311,6 +360,6 @@ fn syntax_error() -> ParseError {
 }
 
 #[cold]
-fn error(message: &str) -> ParseError {
+pub(crate) fn error(message: &str) -> ParseError {
     ParseError(Reply::error(message))
 }

@@ -1,11 +1,13 @@
 //! The commands on counters, and what each does to the values of a step.
 
-use bytes::Bytes;
+use std::convert::identity;
+
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
-use tollgate_limiter::{Counter, Number};
+use tollgate_limiter::{Counter, CounterValue, Number};
 
-use crate::{Reply, Slot, StepClock};
+use crate::float::NOT_A_FLOAT;
+use crate::{Float, HashOperation, Reply, Slot, StepClock};
 
 /// Redis's replies to `TTL` and `PTTL` for a key that does not exist, and for one that never expires.
 const NO_SUCH_KEY: i64 = -2;
@@ -14,8 +16,11 @@ const NO_EXPIRY: i64 = -1;
 /// Redis's error for an argument or a value that must be an integer.
 pub(crate) const NOT_AN_INTEGER: &str = "ERR value is not an integer or out of range";
 
+/// Redis's error for a command on a number that meets a hash, and the reverse.
+pub(crate) const WRONG_TYPE: &str = "WRONGTYPE Operation against a key holding the wrong kind of value";
+
 /// The error for a write to a [`Slot::Window`].
-pub(crate) const WINDOW_IS_READ_ONLY: &str =
+pub const WINDOW_IS_READ_ONLY: &str =
     "WRONGTYPE the key holds a window of INCREX; use another key, or send DEL outside a script first";
 
 const MILLISECOND_NS: i64 = 1_000_000;
@@ -50,6 +55,10 @@ pub enum Operation {
     Rename(u16, u16),
     /// `TIME`, by the shard's clock.
     Time,
+    /// `INCRBYFLOAT`. The amount is `None` if it is invalid, which Redis reports only after a wrong type.
+    IncrementByFloat(u16, Option<Float>),
+    /// A command on a hash.
+    Hash(u16, HashOperation),
 }
 
 /// The time at which a counter expires.
@@ -161,18 +170,25 @@ impl Operation {
         if self.any_key(|key| usize::from(key) >= slots.len()) {
             return Reply::error("ERR the command names a key outside its step");
         }
-        let slot = |key: &u16| slots[usize::from(*key)];
-        if self.writes_window(slot) {
+        let slot = |key: &u16| &slots[usize::from(*key)];
+        if self.writes_window(slots) {
             return Reply::error(WINDOW_IS_READ_ONLY);
+        }
+        if self.needs_number().is_some_and(|key| slot(key).is_hash()) {
+            return Reply::error(WRONG_TYPE);
         }
 
         match self {
             Self::Get(key) => value(slot(key)),
             Self::GetEach(keys) => Reply::Array(keys.iter().map(slot).map(value).collect()),
-            Self::Exists(keys) => Reply::Integer(keys.iter().map(|key| i64::from(slot(key) != Slot::Absent)).sum()),
+            Self::Exists(keys) => Reply::Integer(keys.iter().map(|key| i64::from(*slot(key) != Slot::Absent)).sum()),
             Self::TtlSeconds(key) => Reply::Integer(nearest_second(ttl_ms(slot(key), clock))),
             Self::TtlMilliseconds(key) => Reply::Integer(ttl_ms(slot(key), clock)),
-            Self::Increment(key, amount) => increment(&mut slots[usize::from(*key)], *amount),
+            Self::Increment(key, amount) => increment(&mut slots[usize::from(*key)], *amount).unwrap_or_else(identity),
+            Self::IncrementByFloat(key, amount) => {
+                increment_by_float(&mut slots[usize::from(*key)], *amount).unwrap_or_else(identity)
+            }
+            Self::Hash(key, operation) => operation.apply(&mut slots[usize::from(*key)]).unwrap_or_else(identity),
             Self::Set(key, number, options) => set(&mut slots[usize::from(*key)], *number, *options, clock),
             Self::Expire(key, deadline, options) => expire(&mut slots[usize::from(*key)], *deadline, *options, clock),
             Self::Persist(key) => persist(&mut slots[usize::from(*key)]),
@@ -193,7 +209,9 @@ impl Operation {
             | Self::TtlSeconds(_)
             | Self::TtlMilliseconds(_)
             | Self::Time => true,
+            Self::Hash(_, operation) => operation.is_read_only(),
             Self::Increment(..)
+            | Self::IncrementByFloat(..)
             | Self::Set(..)
             | Self::Expire(..)
             | Self::Persist(_)
@@ -209,6 +227,8 @@ impl Operation {
             | Self::TtlSeconds(key)
             | Self::TtlMilliseconds(key)
             | Self::Increment(key, _)
+            | Self::IncrementByFloat(key, _)
+            | Self::Hash(key, _)
             | Self::Set(key, ..)
             | Self::Expire(key, ..)
             | Self::Persist(key) => is_wanted(*key),
@@ -218,11 +238,22 @@ impl Operation {
         }
     }
 
+    /// Returns the key whose number the command reads, so that a hash is an error.
+    fn needs_number(&self) -> Option<&u16> {
+        match self {
+            Self::Get(key)
+            | Self::Increment(key, _)
+            | Self::IncrementByFloat(key, _)
+            | Self::Set(key, _, SetOptions { reply: SetReply::Previous, .. }) => Some(key),
+            _ => None,
+        }
+    }
+
     /// `SET NX` is exempt, because it only observes that the key exists.
-    fn writes_window(&self, slot: impl Fn(&u16) -> Slot) -> bool {
+    fn writes_window(&self, slots: &[Slot]) -> bool {
         let is_exempt =
             self.is_read_only() || matches!(self, Self::Set(.., options) if options.must_exist == Some(false));
-        !is_exempt && self.any_key(|key| matches!(slot(&key), Slot::Window(_)))
+        !is_exempt && self.any_key(|key| matches!(slots[usize::from(key)], Slot::Window(_)))
     }
 }
 
@@ -251,17 +282,16 @@ fn now_ms(clock: StepClock) -> i64 {
     clock.now_ns.div_euclid(MILLISECOND_NS)
 }
 
-fn value(slot: Slot) -> Reply {
-    let text = |text: &str| Reply::Bulk(Bytes::copy_from_slice(text.as_bytes()));
+/// As in `MGET`, a hash has no value.
+fn value(slot: &Slot) -> Reply {
     match slot {
-        Slot::Absent => Reply::Null,
-        Slot::Counter(Counter { number: Number::Integer(integer), .. }) => text(itoa::Buffer::new().format(integer)),
-        Slot::Counter(counter) => text(&counter.number.to_string()),
-        Slot::Window(window) => text(itoa::Buffer::new().format(window.count)),
+        Slot::Absent | Slot::Counter(Counter { value: CounterValue::Hash(_), .. }) => Reply::Null,
+        Slot::Counter(Counter { value: CounterValue::Number(number), .. }) => Reply::number(*number),
+        Slot::Window(window) => Reply::number(Number::Integer(window.count.cast_signed())),
     }
 }
 
-fn ttl_ms(slot: Slot, clock: StepClock) -> i64 {
+fn ttl_ms(slot: &Slot, clock: StepClock) -> i64 {
     match slot {
         Slot::Absent => NO_SUCH_KEY,
         Slot::Counter(counter) => counter.expires_ms.map_or(NO_EXPIRY, |end| end.saturating_sub(now_ms(clock)).max(0)),
@@ -274,40 +304,53 @@ fn nearest_second(ttl_ms: i64) -> i64 {
     if ttl_ms < 0 { ttl_ms } else { ttl_ms / 1_000 + i64::from(ttl_ms % 1_000 >= 500) }
 }
 
-fn increment(slot: &mut Slot, amount: i64) -> Reply {
-    let (current, expires_ms) = match *slot {
-        Slot::Absent => (0, None),
-        Slot::Counter(Counter { number: Number::Integer(current), expires_ms }) => (current, expires_ms),
-        Slot::Counter(_) | Slot::Window(_) => return Reply::error(NOT_AN_INTEGER),
-    };
-    let Some(sum) = current.checked_add(amount) else {
-        return Reply::error("ERR increment or decrement would overflow");
-    };
-    *slot = Slot::Counter(Counter { number: Number::Integer(sum), expires_ms });
-    Reply::Integer(sum)
+/// Returns the number that an increment starts from.
+fn current(slot: &Slot) -> Number {
+    match slot {
+        Slot::Counter(Counter { value: CounterValue::Number(number), .. }) => *number,
+        Slot::Counter(_) | Slot::Absent | Slot::Window(_) => Number::Integer(0),
+    }
+}
+
+pub(crate) fn checked_sum(number: Number, amount: i64, not_an_integer: &str) -> Result<i64, Reply> {
+    let Number::Integer(integer) = number else { return Err(Reply::error(not_an_integer)) };
+    integer.checked_add(amount).ok_or_else(|| Reply::error("ERR increment or decrement would overflow"))
+}
+
+fn increment(slot: &mut Slot, amount: i64) -> Result<Reply, Reply> {
+    let sum = checked_sum(current(slot), amount, NOT_AN_INTEGER)?;
+    slot.update(CounterValue::Number(Number::Integer(sum)));
+    Ok(Reply::Integer(sum))
+}
+
+fn increment_by_float(slot: &mut Slot, amount: Option<Float>) -> Result<Reply, Reply> {
+    let sum = amount.ok_or_else(|| Reply::error(NOT_A_FLOAT))?.add_to(current(slot), "incrbyfloat", NOT_A_FLOAT)?;
+    slot.update(CounterValue::Number(sum));
+    Ok(Reply::number(sum))
 }
 
 fn set(slot: &mut Slot, number: Number, options: SetOptions, clock: StepClock) -> Reply {
-    let previous = *slot;
+    let previous = slot.clone();
     let is_written = options.must_exist.is_none_or(|must_exist| must_exist == (previous != Slot::Absent));
     if is_written {
-        *slot = match (options.lifetime, previous) {
-            (Lifetime::Until(deadline), _) => expiring(number, deadline.expires_ms(clock), clock),
-            (Lifetime::Unchanged, Slot::Counter(counter)) => Slot::Counter(Counter { number, ..counter }),
-            (Lifetime::Unchanged | Lifetime::Unlimited, _) => Slot::Counter(Counter { number, expires_ms: None }),
-        };
+        let value = CounterValue::Number(number);
+        match options.lifetime {
+            Lifetime::Until(deadline) => *slot = expiring(value, deadline.expires_ms(clock), clock),
+            Lifetime::Unchanged => slot.update(value),
+            Lifetime::Unlimited => *slot = Slot::Counter(Counter { value, expires_ms: None }),
+        }
     }
 
     match options.reply {
         SetReply::Status if is_written => Reply::ok(),
         SetReply::Status => Reply::Null,
         SetReply::Flag => Reply::Integer(is_written.into()),
-        SetReply::Previous => value(previous),
+        SetReply::Previous => value(&previous),
     }
 }
 
 fn expire(slot: &mut Slot, deadline: Deadline, options: ExpireOptions, clock: StepClock) -> Reply {
-    let Slot::Counter(counter) = *slot else { return Reply::Integer(0) };
+    let Slot::Counter(counter) = slot else { return Reply::Integer(0) };
     let expires_ms = deadline.expires_ms(clock);
     let is_skipped = match counter.expires_ms {
         None => options.if_set || options.if_later,
@@ -318,17 +361,17 @@ fn expire(slot: &mut Slot, deadline: Deadline, options: ExpireOptions, clock: St
         }
     };
     if !is_skipped {
-        *slot = expiring(counter.number, expires_ms, clock);
+        *slot = expiring(counter.value.clone(), expires_ms, clock);
     }
     Reply::Integer((!is_skipped).into())
 }
 
 /// As in Redis, an expiry that is not in the future deletes the key.
-fn expiring(number: Number, expires_ms: i64, clock: StepClock) -> Slot {
+fn expiring(value: CounterValue, expires_ms: i64, clock: StepClock) -> Slot {
     if expires_ms <= now_ms(clock) {
         return Slot::Absent;
     }
-    Slot::Counter(Counter { number, expires_ms: Some(expires_ms) })
+    Slot::Counter(Counter { value, expires_ms: Some(expires_ms) })
 }
 
 fn persist(slot: &mut Slot) -> Reply {
@@ -346,5 +389,5 @@ fn rename(slots: &mut [Slot], from: u16, to: u16) -> Reply {
 }
 
 fn take(slots: &mut [Slot], key: u16) -> Slot {
-    std::mem::replace(&mut slots[usize::from(key)], Slot::Absent)
+    std::mem::take(&mut slots[usize::from(key)])
 }

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use tollgate_limiter::Number;
 
 /// A reply, in the types of the Redis protocol.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
@@ -33,7 +34,7 @@ pub enum Reply {
     Boolean(bool),
     /// The text of a script's `{double = …}`; a bulk string in RESP2.
     Double(String),
-    /// The alternating keys and values of a script's `{map = …}`; an array in RESP2.
+    /// The alternating keys and values of a hash, or of a script's `{map = …}`; an array in RESP2.
     Map(Vec<Reply>),
     /// The members of a script's `{set = …}`; an array in RESP2.
     Set(Vec<Reply>),
@@ -48,6 +49,18 @@ impl Reply {
 
     pub(crate) fn ok() -> Self {
         Self::Status("OK".to_owned())
+    }
+
+    pub(crate) fn number(number: Number) -> Self {
+        Self::Bulk(match number {
+            Number::Integer(integer) => Bytes::copy_from_slice(itoa::Buffer::new().format(integer).as_bytes()),
+            Number::Decimal(_) => number.to_string().into(),
+        })
+    }
+
+    #[cold]
+    pub(crate) fn unsupported(command: &str, reason: &str) -> Self {
+        Self::Unsupported { command: command.to_uppercase(), message: format!("ERR {reason}") }
     }
 
     #[cold]

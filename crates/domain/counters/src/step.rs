@@ -1,10 +1,14 @@
 //! A step: commands and scripts that a shard's leader runs at one instant, and commits together.
 
 use serde::{Deserialize, Serialize};
-use tollgate_limiter::{Key, TenantId};
+use tollgate_limiter::{Database, Key, TenantId};
 
 use crate::operation::WINDOW_IS_READ_ONLY;
-use crate::{Operation, Reply, ScriptCall, ScriptRunner, Slot, StepClock, Tally, Window};
+use crate::{Operation, Reply, Scan, ScriptCall, ScriptRunner, Slot, StepClock, Tally, Window};
+
+/// The end of the error for a call that [is new](Call::is_new), until the cluster version has risen.
+pub const NEEDS_UPGRADE: &str =
+    "needs the new release on every node; finish the upgrade, and check it with `tollgate cluster finalize`";
 
 /// Commands and scripts on keys of one shard.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
@@ -13,6 +17,8 @@ pub struct CounterStep {
     pub keys: Vec<StepKey>,
     /// The tenant against whose share of memory new counters count.
     pub tenant: Option<TenantId>,
+    /// The database of the keys.
+    pub database: Database,
     /// The calls, in order.
     pub calls: Vec<Call>,
 }
@@ -35,6 +41,15 @@ pub enum Call {
     Script(ScriptCall),
     /// An operation of the HTTP API.
     Tally(Tally),
+    /// A part of a scan, which the shard runs itself.
+    Scan(Scan),
+}
+
+impl Call {
+    /// Returns whether a leader of the previous release lacks the call.
+    pub fn is_new(&self) -> bool {
+        matches!(self, Self::Command(Operation::IncrementByFloat(..) | Operation::Hash(..)) | Self::Scan(_))
+    }
 }
 
 impl CounterStep {
@@ -47,7 +62,7 @@ impl CounterStep {
         let is_window = |key| matches!(slots.get(usize::from(key)), Some(Slot::Window(_)));
         let deletes_window = |call: &Call| match call {
             Call::Command(delete @ Operation::Delete(_)) => delete.any_key(is_window),
-            Call::Command(_) | Call::Script(_) | Call::Tally(_) => false,
+            Call::Command(_) | Call::Script(_) | Call::Tally(_) | Call::Scan(_) => false,
         };
         if self.calls.iter().any(deletes_window) {
             return vec![Reply::error(WINDOW_IS_READ_ONLY); self.calls.len()];
@@ -63,6 +78,7 @@ impl CounterStep {
                 Reply::ScriptFailed("NOPERM scripts are turned off on the leader of the key's shard".to_owned())
             }
             (Call::Tally(tally), _) => tally.apply(&mut slots[0], clock),
+            (Call::Scan(_), _) => Reply::error("ERR a scan must be alone in its step"),
         };
         self.calls.iter().zip(0..).map(run).collect()
     }
@@ -73,6 +89,7 @@ impl CounterStep {
             Call::Command(operation) => operation.is_read_only(),
             Call::Script(call) => call.is_read_only,
             Call::Tally(tally) => *tally == Tally::Get,
+            Call::Scan(scan) => !scan.deletes,
         })
     }
 }

@@ -1,7 +1,7 @@
 //! The operations of the HTTP API on a count of hits. Their conditions would take a script in Redis.
 
 use serde::{Deserialize, Serialize};
-use tollgate_limiter::{Counter, Number};
+use tollgate_limiter::{Counter, CounterValue, Number};
 
 use crate::{Reply, Slot, StepClock};
 
@@ -70,7 +70,9 @@ impl Tally {
 
         // Only this type writes to these keys, so they hold nothing but integers.
         let before = match *slot {
-            Slot::Counter(Counter { number: Number::Integer(count), expires_ms }) => Some((count, expires_ms)),
+            Slot::Counter(Counter { value: CounterValue::Number(Number::Integer(count)), expires_ms }) => {
+                Some((count, expires_ms))
+            }
             Slot::Counter(_) | Slot::Window(_) | Slot::Absent => None,
         };
         let after = match self {
@@ -94,7 +96,7 @@ impl Tally {
             Self::Delete => None,
         };
 
-        let counter = |(count, expires_ms)| Slot::Counter(Counter { number: Number::Integer(count), expires_ms });
+        let counter = |(count, expires_ms)| Slot::Counter(Counter::new(Number::Integer(count), expires_ms));
         *slot = after.map_or(Slot::Absent, counter);
         after.or(before).map_or(Reply::Null, |(count, expires_ms)| {
             let ttl_ms = expires_ms.map_or(Reply::Null, |expires_ms| Reply::Integer(expires_ms - now_ms + 1));
@@ -148,7 +150,7 @@ mod tests {
     fn check(steps: &[(i64, Tally, Expected)]) {
         let mut slot = Slot::Absent;
         for &(now_ms, tally, expected) in steps {
-            if matches!(slot, Slot::Counter(counter) if counter.is_expired(now_ms)) {
+            if matches!(&slot, Slot::Counter(counter) if counter.is_expired(now_ms)) {
                 slot = Slot::Absent;
             }
             let reply = tally.apply(&mut slot, StepClock { now_ns: now_ms * 1_000_000, wall_ns: 0 });

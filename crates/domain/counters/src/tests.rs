@@ -2,7 +2,9 @@
 
 use tollgate_limiter::Key;
 
-use crate::{COUNTER_COMMANDS, Call, CounterStep, Operation, ParseError, Reply, Slot, StepClock, StepKey, Window};
+use crate::{
+    COUNTER_COMMANDS, Call, CounterStep, Operation, ParseError, Reply, Slot, StepClock, StepKey, Syntax, Window,
+};
 
 /// The shard's clock is at 5,000 s, and the wall clock at 1,000 s.
 const CLOCK: StepClock = StepClock { now_ns: 5_000_000_250_000, wall_ns: 1_000_000_000_000 };
@@ -22,7 +24,9 @@ fn shown(reply: &Reply) -> String {
         Reply::Integer(integer) => integer.to_string(),
         Reply::Status(text) => text.clone(),
         Reply::Bulk(bytes) => format!("{:?}", String::from_utf8_lossy(bytes)),
-        Reply::Array(elements) => format!("[{}]", elements.iter().map(shown).collect::<Vec<_>>().join(",")),
+        Reply::Array(elements) | Reply::Map(elements) => {
+            format!("[{}]", elements.iter().map(shown).collect::<Vec<_>>().join(","))
+        }
         Reply::Error(message) => format!("-{message}"),
         Reply::Unsupported { command, message } => format!("unsupported {command}: {message}"),
         other => panic!("only scripts reply with {other:?}"),
@@ -57,6 +61,86 @@ fn an_increment_retains_the_expiry_and_never_overflows() {
         SET b 0.50 => OK
         INCR b => -ERR value is not an integer or out of range
         MGET a b => ["9223372036854775807","0.50"]"#,
+    );
+}
+
+#[test]
+fn a_float_increment_has_the_digits_of_redis() {
+    check(
+        r#"INCRBYFLOAT a 10.50 => "10.5"
+        EXPIRE a 9 => 1
+        INCRBYFLOAT a 0.1 => "10.6"
+        INCRBYFLOAT a -5.6 => "5"
+        INCR a => 6
+        TTL a => 9
+        SET b 1.0e3 => OK
+        INCRBYFLOAT b .1 => "1000.09999999999999998"
+        INCRBYFLOAT b 1e20 => "100000000000000001000"
+        INCRBYFLOAT b 1e31 => unsupported INCRBYFLOAT: ERR the sum has more than 31 characters
+        INCRBYFLOAT b 1e4000 => unsupported INCRBYFLOAT*
+        INCRBYFLOAT b -inf => -ERR increment would produce NaN or Infinity
+        INCRBYFLOAT b 1e5000 => -ERR value is not a valid float
+        INCRBYFLOAT b 1e-5000 => -ERR value is not a valid float
+        INCRBYFLOAT b nan => -ERR value is not a valid float
+        INCRBYFLOAT b 1x => -ERR value is not a valid float
+        SET b 1700000000000000 => OK
+        INCRBYFLOAT b 0.1 => "1700000000000000.0999755859375"
+        DEL b => 1
+        INCRBYFLOAT b -1e-30 => "0"
+        INCRBYFLOAT b 0.999999999999999999 => "1""#,
+    );
+}
+
+#[test]
+fn a_hash_keeps_up_to_four_numbers_in_the_order_of_their_insertion() {
+    check(
+        r#"HGETALL a => []
+        HSET a last 5 tokens 0.50 last 6 => 2
+        EXPIRE a 9 => 1
+        HMSET a count 1 last 7 => OK
+        HINCRBY a extra -2 => -2
+        HGETALL a => ["last","7","tokens","0.50","count","1","extra","-2"]
+        HSET a last 8 fifth 1 => unsupported HSET: ERR a hash holds up to 4 numbers*
+        HINCRBY a fifth 1 => unsupported HINCRBY*
+        HSET a last text => unsupported HSET: ERR the value is not a number*
+        HSET a last 1 tokens => -ERR wrong number of arguments for 'hset' command
+        HSETNX a last 9 => 0
+        HMGET a last fifth => ["7",null]
+        HINCRBY a tokens 1 => -ERR hash value is not an integer
+        HINCRBY a last 9223372036854775807 => -ERR increment or decrement would overflow
+        HINCRBYFLOAT a tokens inf => -ERR value is NaN or Infinity
+        HINCRBYFLOAT a tokens 0.25 => "0.75"
+        HDEL a last last fifth extra => 2
+        HSETNX a last 9 => 1
+        HGETALL a => ["tokens","0.75","count","1","last","9"]
+        HEXISTS a extra => 0
+        HLEN a => 3
+        TTL a => 9
+        HDEL a tokens count last => 3
+        EXISTS a => 0"#,
+    );
+    check(&format!("HSET a {0} 1 => 1\nHSET a {0}x 1 => unsupported HSET*", "n".repeat(64)));
+}
+
+#[test]
+fn a_key_holds_a_number_or_a_hash() {
+    check(
+        r#"HSET a n 1 => 1
+        INCR b => 1
+        GET a => -WRONGTYPE Operation*
+        INCR a => -WRONGTYPE Operation*
+        INCRBYFLOAT a x => -WRONGTYPE Operation*
+        SET a 1 GET => -WRONGTYPE Operation*
+        HGET b n => -WRONGTYPE Operation*
+        HSET b n 1 => -WRONGTYPE Operation*
+        HGETALL w => -WRONGTYPE *
+        HSET w n 1 => -WRONGTYPE *
+        MGET a b => [null,"1"]
+        SETNX a 1 => 0
+        RENAME a b => OK
+        HGET b n => "1"
+        SET b 2 => OK
+        GET b => "2""#,
     );
 }
 
@@ -168,7 +252,8 @@ fn a_window_can_be_read_but_not_written() {
 fn a_step_that_would_delete_a_window_runs_nothing() {
     let calls = ["INCR a", "DEL w"].map(|command| Call::Command(parse(command).expect("a valid command")));
     let keys = [1, 2, 3].map(|bits| StepKey { key: Key::from_bits(bits), distant_window: None });
-    let (step, mut slots) = (CounterStep { keys: keys.into(), tenant: None, calls: calls.into() }, SLOTS);
+    let (step, mut slots) =
+        (CounterStep { keys: keys.into(), tenant: None, database: Default::default(), calls: calls.into() }, SLOTS);
 
     let replies: Vec<_> = step.run(&mut slots, CLOCK, None).iter().map(shown).collect();
     assert!(replies.len() == 2 && replies.iter().all(|reply| reply.starts_with("-WRONGTYPE")), "{replies:?}");
@@ -185,7 +270,9 @@ fn a_command_from_another_node_cannot_name_a_key_outside_its_step_or_overflow_a_
 
         for (now_ns, wall_ns, time) in [(i64::MAX, i64::MIN, i64::MAX), (i64::MIN, i64::MAX, i64::MAX)] {
             let (mut slots, clock) = ([Slot::Absent], StepClock { now_ns, wall_ns });
-            Operation::set(0, 1, Some(time)).apply(&mut slots, clock);
+            if !matches!(command.syntax, Syntax::Hash(_)) {
+                Operation::set(0, 1, Some(time)).apply(&mut slots, clock);
+            }
             assert!(!matches!(inside.apply(&mut slots, clock), Reply::Error(_)), "{}", command.name);
         }
     }

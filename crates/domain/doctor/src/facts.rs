@@ -30,12 +30,24 @@ pub struct Facts {
     pub proxies: Vec<(u64, Vec<ProxyFacts>)>,
     /// The Redis commands that each node recently rejected.
     pub rejections: Vec<(u64, Vec<RejectionFacts>)>,
+    /// The counters of the Redis port, or why they could not be counted.
+    pub counters: Result<CounterFacts, String>,
     /// The review of the limits.
     pub limits: LimitFacts,
     /// The milliseconds since the latest recorded full backup began; `None` if there is none.
     pub backup_age_ms: Option<i64>,
     /// The API tokens that can acquire, have been used, and have an expiry.
     pub tokens: Vec<TokenFacts>,
+}
+
+/// The number of counters in all Redis databases.
+pub struct CounterFacts {
+    /// All that have not expired.
+    pub total: u64,
+    /// Those without an expiry.
+    pub permanent: u64,
+    /// Those that expire in more than two years.
+    pub expiring_late: u64,
 }
 
 /// The times of an API token.

@@ -2,6 +2,7 @@
 
 mod backups;
 mod cluster;
+mod counters;
 mod facts;
 mod findings;
 mod limits;
@@ -19,8 +20,8 @@ mod tests;
 use tollgate_api::DoctorReport;
 
 pub use facts::{
-    Access, BackupFacts, Certificate, Clocks, Disk, Facts, FileSystem, LimitFacts, LimitSymptom, NodeFacts,
-    PROXY_SAMPLES, ProxyFacts, RejectionFacts, TokenFacts, UnfinishedBackup,
+    Access, BackupFacts, Certificate, Clocks, CounterFacts, Disk, Facts, FileSystem, LimitFacts, LimitSymptom,
+    NodeFacts, PROXY_SAMPLES, ProxyFacts, RejectionFacts, TokenFacts, UnfinishedBackup,
 };
 pub use rejected_command::{RejectedCommand, RejectionReason};
 
@@ -54,6 +55,7 @@ pub fn diagnose(facts: &Facts) -> DoctorReport {
         receivers::check(facts),
         proxies::check(facts),
         redis_clients::check(facts),
+        counters::check(&facts.counters),
         limits::check(&facts.limits),
         master_key::check(facts),
         backups::check(facts),

@@ -61,11 +61,12 @@ fn describe(rejected: &RejectedCommand) -> (&'static str, &'static str) {
             ("the keys have different hash tags", "Give the keys the same tag, as in `{user}:a` and `{user}:b`.")
         }
         RejectionReason::WrongType => {
-            ("the key holds another kind of value", "Use different keys for `INCREX` and for other commands.")
+            ("the key holds another kind of value", "Use different keys for numbers, for hashes and for `INCREX`.")
         }
-        RejectionReason::NoRoom => {
-            ("there is no capacity for a new key", "Raise `max_memory` or `max_buckets`, or give the keys an expiry.")
-        }
+        RejectionReason::NoRoom => (
+            "there is no capacity for a new key",
+            "Give the keys an expiry and run `tollgate counters prune`, or raise `max_memory` and `max_buckets`.",
+        ),
         RejectionReason::Unauthorized if matches!(&*rejected.command, "AUTH" | "HELLO") => {
             ("the password is wrong, or its token lacks the scope", set_password)
         }

@@ -67,7 +67,7 @@ pub enum RejectionReason {
 struct WireReason {
     /// A name that every release knows.
     reason: String,
-    /// The precise name, which earlier releases neither send nor read.
+    /// The precise name, which a peer may neither send nor read.
     #[serde(default)]
     precise_reason: String,
 }

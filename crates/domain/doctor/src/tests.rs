@@ -7,8 +7,8 @@ use serde_json::json;
 use tollgate_api::{DoctorStatus, MissingNode, MissingReason, NodeDuty, ReviewFinding};
 
 use crate::{
-    Access, BackupFacts, Certificate, Clocks, Disk, Facts, FileSystem, LimitFacts, LimitSymptom, NodeFacts, ProxyFacts,
-    RejectedCommand, RejectionFacts, RejectionReason, TokenFacts, UnfinishedBackup, diagnose,
+    Access, BackupFacts, Certificate, Clocks, CounterFacts, Disk, Facts, FileSystem, LimitFacts, LimitSymptom,
+    NodeFacts, ProxyFacts, RejectedCommand, RejectionFacts, RejectionReason, TokenFacts, UnfinishedBackup, diagnose,
 };
 
 const MS: Duration = Duration::from_millis(1);
@@ -43,6 +43,7 @@ fn healthy() -> Facts {
         failed_attempts: BTreeMap::new(),
         proxies: vec![(1, proxy(9, 189, 200))],
         rejections: Vec::new(),
+        counters: Ok(CounterFacts { total: 9, permanent: 0, expiring_late: 0 }),
         limits: LimitFacts { checked: 1, traffic: "9 requests".to_owned(), ..LimitFacts::default() },
         backup_age_ms: Some(26 * 3_600_000),
         tokens: vec![token(9, 0), token(8, 1), token(-5, 5)],
@@ -116,6 +117,7 @@ fn a_cluster_at_the_thresholds_is_healthy() {
         "slack",
         "client addresses vary",
         "no rejected commands",
+        "9 counters in the Redis databases",
         "1 limit; 9 requests",
         "loaded on 3 nodes",
         "the latest is 1d 2h old",
@@ -373,4 +375,12 @@ fn a_missing_wrong_or_different_master_key_is_found() {
         finds(&format!("master_key {expected}"), |facts| set(facts, keys));
     }
     assert_eq!(findings(|facts| set(facts, [(&[8, 7], 0), (&[7, 8], 0), (&[7, 8], 0)])), [""; 0], "a rotation");
+}
+
+#[test]
+fn long_lived_counters_are_reported_and_a_failed_scan_is_not() {
+    let found = findings(|facts| facts.counters = Ok(CounterFacts { total: 99, permanent: 13, expiring_late: 1 }));
+    assert!(found.len() == 2 && found[0].contains("13 counters without an expiry"), "{found:?}");
+    assert!(found[1].contains("1 counter with more than two years to live"), "{found:?}");
+    assert_eq!(findings(|facts| facts.counters = Err("no quorum".to_owned())), [""; 0]);
 }

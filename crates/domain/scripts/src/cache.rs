@@ -123,7 +123,7 @@ impl ScriptCache {
         generation >= current
     }
 
-    /// Returns the first changes after a revision. Those after revision 0 make up the whole cache.
+    /// Returns the first changes after a revision. Those after 0 make up the whole cache.
     pub fn changes(&self, after: u64) -> Page {
         let mut page = Page { revision: self.revision, ..Page::default() };
         if after == self.revision {

@@ -1,7 +1,9 @@
 //! Runs the commands that a script sends with `redis.call` and `redis.pcall`.
 
 use bytes::Bytes;
-use tollgate_counters::{COUNTER_COMMANDS, CounterCommand, Operation, ParseError, Reply, Slot, StepClock};
+use tollgate_counters::{
+    COUNTER_COMMANDS, CounterCommand, Operation, ParseError, Reply, Slot, StepClock, WINDOW_IS_READ_ONLY, alternative,
+};
 
 /// Maximum bytes of a command's name that an error repeats.
 const MAX_SHOWN_BYTES: usize = 64;
@@ -48,7 +50,7 @@ impl Commands {
                 }
                 match operation.apply(&mut self.slots, self.clock) {
                     // The key holds a window of `INCREX`, which Redis would have treated as a counter.
-                    Reply::Error(message) if message.starts_with("WRONGTYPE") => Reply::ScriptFailed(message),
+                    Reply::Error(message) if message == WINDOW_IS_READ_ONLY => Reply::ScriptFailed(message),
                     reply => reply,
                 }
             }
@@ -65,7 +67,7 @@ pub(crate) fn error(reason: &str) -> Reply {
 fn unknown(name: &[u8]) -> Reply {
     let command = String::from_utf8_lossy(&name[..name.len().min(MAX_SHOWN_BYTES)]).to_uppercase();
     let supported: Vec<_> = COUNTER_COMMANDS.iter().map(|command| command.name.to_uppercase()).collect();
-    let message =
-        format!("ERR Unknown Redis command called from script: '{command}'; scripts support {}", supported.join(", "));
+    let advice = alternative(name).map_or_else(|| format!("scripts support {}", supported.join(", ")), str::to_owned);
+    let message = format!("ERR Unknown Redis command called from script: '{command}'; {advice}");
     Reply::Unsupported { command, message }
 }

@@ -114,7 +114,7 @@ impl Machine {
             (None, Err(mlua::Error::MemoryError(_))) => Err(out_of_memory()),
             (None, Err(error)) => return Err(error),
         };
-        Ok(reply.inspect(|_| slots.copy_from_slice(&running.commands.slots)).unwrap_or_else(|abort| abort))
+        Ok(reply.inspect(|_| slots.clone_from_slice(&running.commands.slots)).unwrap_or_else(|abort| abort))
     }
 
     #[cfg(test)]

@@ -185,7 +185,11 @@ fn an_expiry_that_is_computed_from_time_lasts_as_long_on_a_late_shard_clock() {
 #[test]
 fn the_scripts_of_one_step_get_different_random_numbers() {
     let calls = vec![Call::Script(call("return math.random(1, 9999999999)")); 2];
-    let replies = CounterStep { keys: Vec::new(), tenant: None, calls }.run(&mut [], CLOCK, Some(&Interpreter));
+    let replies = CounterStep { keys: Vec::new(), tenant: None, database: Default::default(), calls }.run(
+        &mut [],
+        CLOCK,
+        Some(&Interpreter),
+    );
     assert!(matches!(replies[..], [Reply::Integer(a @ 1..), Reply::Integer(b @ 1..)] if a != b), "{replies:?}");
 }
 

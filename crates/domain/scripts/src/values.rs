@@ -16,16 +16,20 @@ pub(crate) fn to_lua(lua: &Lua, reply: Reply, is_resp3: bool) -> mlua::Result<Va
         Reply::Bulk(bytes) => Value::String(lua.create_string(bytes)?),
         Reply::Status(text) => Value::Table(lua.create_table_from([("ok", text)])?),
         Reply::Error(text) => Value::Table(lua.create_table_from([("err", text)])?),
-        Reply::Array(replies) => {
+        Reply::Map(replies) if is_resp3 => {
+            let (map, mut replies) = (lua.create_table()?, replies.into_iter());
+            while let Some((name, value)) = replies.next().zip(replies.next()) {
+                map.raw_set(to_lua(lua, name, is_resp3)?, to_lua(lua, value, is_resp3)?)?;
+            }
+            Value::Table(lua.create_table_from([("map", map)])?)
+        }
+        Reply::Array(replies) | Reply::Map(replies) => {
             let values = replies.into_iter().map(|reply| to_lua(lua, reply, is_resp3));
             Value::Table(lua.create_sequence_from(values.collect::<mlua::Result<Vec<_>>>()?)?)
         }
-        Reply::Unsupported { .. }
-        | Reply::ScriptFailed(_)
-        | Reply::Boolean(_)
-        | Reply::Double(_)
-        | Reply::Map(_)
-        | Reply::Set(_) => return Err(mlua::Error::runtime("a command returned a reply that only scripts have")),
+        Reply::Unsupported { .. } | Reply::ScriptFailed(_) | Reply::Boolean(_) | Reply::Double(_) | Reply::Set(_) => {
+            return Err(mlua::Error::runtime("a command returned a reply that only scripts have"));
+        }
     })
 }
 

@@ -149,7 +149,7 @@ impl Allowances {
     /// instead.
     pub(super) fn propose_horizons(&self, grants: &mut Grants, state: &State, now: ShardTime, options: &LeaderOptions) {
         let lead_ns = options.horizon_lead_ns;
-        if options.budget.is_rationed() {
+        if options.budget.buckets().is_rationed() {
             return grants.reset.extend(inline_horizons(state, now));
         }
         for (id, _) in self.busy.iter().filter(|(id, load)| id.is_inline() && load.is_busy && self.is_permitted) {

@@ -47,7 +47,7 @@ impl Leader {
         let is_moving = state.has_deposed(now) && !self.is_current_location(input.bucket);
 
         // Blocks outlive their buckets and belong to no tenant, so they leave the last quarter of the memory to buckets.
-        let is_due = is_denied && !is_moving && !self.options.budget.is_rationed();
+        let is_due = is_denied && !is_moving && !self.options.budget.buckets().is_rationed();
         let earlier = if Planted::BlockNeverGrows.is_made() { 0 } else { count };
         let Some(duration_ns) = lockout.duration_ns(earlier).filter(|_| is_due) else { return charge };
         let until = now.plus(duration_ns);

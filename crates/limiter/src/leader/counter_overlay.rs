@@ -32,6 +32,8 @@ pub(super) struct EntryWrites {
     pub(super) records: FxHashMap<Key, Option<CounterRecord>>,
     /// The number of counters that they create, minus those that they delete.
     pub(super) added: isize,
+    /// The number of hashes among them.
+    pub(super) hashes: usize,
 }
 
 impl CounterOverlay {
@@ -43,8 +45,13 @@ impl CounterOverlay {
     /// Returns a key's latest record, even if it has expired.
     #[inline]
     pub(super) fn record(&self, state: &State, key: Key) -> Option<CounterRecord> {
-        let written = self.queued.records.get(&key).or_else(|| self.in_flight.records.get(&key));
-        written.map_or_else(|| state.counters().get(key), |record| *record)
+        self.written(key).map_or_else(|| state.counters().get(key), Clone::clone)
+    }
+
+    /// Returns a key's latest uncommitted write.
+    #[inline]
+    pub(super) fn written(&self, key: Key) -> Option<&Option<CounterRecord>> {
+        self.queued.records.get(&key).or_else(|| self.in_flight.records.get(&key))
     }
 
     /// Takes the writes for the next entry. They stay readable until [`CounterOverlay::committed`].
@@ -52,21 +59,21 @@ impl CounterOverlay {
         assert!(self.in_flight.records.is_empty(), "an entry was proposed while counters are in flight");
         std::mem::swap(&mut self.queued, &mut self.in_flight);
         self.is_awaited = false;
-        let mut writes: Vec<_> = self.in_flight.records.iter().map(|(key, record)| (*key, *record)).collect();
+        let mut writes: Vec<_> = self.in_flight.records.iter().map(|(key, record)| (*key, record.clone())).collect();
         writes.sort_unstable_by_key(|(key, _)| *key);
         CounterWrites(writes)
     }
 
     /// Forgets the writes of the entry that has committed.
     pub(super) fn committed(&mut self) {
-        let EntryWrites { records, added } = &mut self.in_flight;
+        let EntryWrites { records, added, hashes } = &mut self.in_flight;
         if Planted::CommitDropsNewerWrites.is_made() {
             self.queued.records.retain(|key, _| !records.contains_key(key));
         }
         let written = records.len();
         records.clear();
         records.shrink_to(2 * written);
-        *added = 0;
+        (*added, *hashes) = (0, 0);
     }
 
     /// Claims the shares of all counters that have an owner, and releases those of the counters that are gone.
@@ -77,7 +84,7 @@ impl CounterOverlay {
             disown(&mut owned, state.counters().get(*key).and_then(|record| record.owner));
             record.iter().flat_map(|record| record.owner).for_each(|owner| *owned.entry(owner).or_default() += 1);
         }
-        self.memory_cap.replace_shares(&mut self.claimed, owned);
+        self.memory_cap.counters().shares.replace(&mut self.claimed, owned);
     }
 
     /// Frees the spare capacity after a burst.
@@ -95,13 +102,13 @@ impl CounterOverlay {
     pub(super) fn add_to(&self, usage: MemoryUsage, state: &State) -> MemoryUsage {
         let added = (self.queued.added.max(0) + self.in_flight.added.max(0)).cast_unsigned();
         let bytes = state.counters().estimated_bytes() + added * CounterTable::BYTES_PER_COUNTER;
-        let buckets = usage.buckets + (state.counters().len() + added) as u64;
-        MemoryUsage { buckets, bucket_bytes: usage.bucket_bytes + self.memory_cap.replicated(bytes), ..usage }
+        let counters = (state.counters().len() + added) as u64;
+        MemoryUsage { counters, counter_bytes: self.memory_cap.replicated(bytes), ..usage }
     }
 }
 
 impl Drop for CounterOverlay {
     fn drop(&mut self) {
-        self.memory_cap.replace_shares(&mut self.claimed, BTreeMap::new());
+        self.memory_cap.counters().shares.replace(&mut self.claimed, BTreeMap::new());
     }
 }

@@ -122,10 +122,11 @@ impl DecisionContext<'_> {
         match self.mode {
             _ if !is_new => true,
             DecisionMode::Take => {
-                self.options.budget.has_capacity(self.origin.tenant) || self.pending.is_queued(self.input.bucket)
+                self.options.budget.buckets().has_capacity_for(self.origin.tenant, 1)
+                    || self.pending.is_queued(self.input.bucket)
             }
             // The request's other limits may need new buckets too.
-            DecisionMode::Check => !self.options.budget.is_rationed(),
+            DecisionMode::Check => !self.options.budget.buckets().is_rationed(),
             DecisionMode::Checked | DecisionMode::Probe => true,
         }
     }

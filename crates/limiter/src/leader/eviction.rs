@@ -54,7 +54,7 @@ impl Leader {
     /// Returns whether calls of [`Leader::forget`] can replace the scan of a [`Leader::tick`]. With many limits in use or
     /// near the memory cap, their rotation through the limits is too slow.
     pub fn may_forget_gradually(&self) -> bool {
-        !self.options.budget.is_nearly_full() && self.limits.len() <= MAX_ROTATED_LIMITS
+        !self.options.budget.is_nearly_full_for_limits() && self.limits.len() <= MAX_ROTATED_LIMITS
     }
 
     /// Scans about `keys` buckets and evicts the full ones. Half of the scan goes to the largest limit, and half
@@ -106,7 +106,7 @@ impl Leader {
 
     /// The number of buckets and plain counters that the memory cap counts for this leader.
     pub fn buckets(&self) -> u64 {
-        self.memory_usage.buckets
+        self.memory_usage.buckets + self.memory_usage.counters
     }
 
     /// Reports this shard's bucket count to the node's [`Budget`](crate::Budget).
@@ -125,7 +125,7 @@ impl Leader {
         let memory_cap = &self.options.budget;
         let settlement_bytes = memory_cap.settlement_bytes(state.settlements());
         let bucket_bytes = self.heap_bytes + memory_cap.replicated(state.marks().len() * MarkTable::BYTES_PER_MARK);
-        let mut memory_usage = MemoryUsage { buckets: 0, bucket_bytes, settlement_bytes };
+        let mut memory_usage = MemoryUsage { bucket_bytes, settlement_bytes, ..MemoryUsage::default() };
 
         let mut add = |kind, buckets: usize| {
             memory_usage = memory_usage.with_buckets(buckets as u64, memory_cap.bucket_bytes(kind));

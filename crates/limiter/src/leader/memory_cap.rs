@@ -1,18 +1,19 @@
 //! Caps the number of buckets on a node and the memory that they use.
 
-use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use super::pool::{Pool, Shares, is_near, rationed_from};
 use crate::permits::Permit;
-use crate::planted::Planted;
 use crate::state::GrantKind;
 use crate::window::{SliceGrants, WindowUsage};
-use crate::{SettlementRecord, ShardTime, Table, TenantId};
+use crate::{SettlementRecord, ShardTime, Table};
 
 /// A node's memory cap. It is unrelated to [budgets](crate::Limit::is_budget) of money or tokens.
 ///
 /// Counts the buckets of all shards that a node leads against the node's caps. Clones share the counters.
+///
+/// Plain counters may take half of each cap. They need not expire, so the other half is kept for limits.
 ///
 /// A node also hosts follower replicas, and cannot reject their leaders' commits. Keys are spread evenly, so each
 /// leader multiplies the size of its replicated state by the number of replicas that the node hosts per led shard.
@@ -27,8 +28,10 @@ struct Counts {
     buckets: AtomicU64,
     bucket_bytes: AtomicU64,
     settlement_bytes: AtomicU64,
-    /// The number of rationed buckets of each tenant that has any.
-    shares: Mutex<BTreeMap<TenantId, u64>>,
+    counters: AtomicU64,
+    counter_bytes: AtomicU64,
+    bucket_shares: Shares,
+    counter_shares: Shares,
 }
 
 /// The buckets and bytes that one leader counts against the memory cap.
@@ -37,6 +40,8 @@ pub(super) struct MemoryUsage {
     pub(super) buckets: u64,
     pub(super) bucket_bytes: u64,
     pub(super) settlement_bytes: u64,
+    pub(super) counters: u64,
+    pub(super) counter_bytes: u64,
 }
 
 impl Budget {
@@ -56,64 +61,57 @@ impl Budget {
         self.0.replicas.store(replicas, Ordering::Relaxed);
     }
 
-    /// Buckets held now, by all shards together.
+    /// Buckets and plain counters held now, by all shards together.
     pub fn held(&self) -> u64 {
-        self.0.buckets.load(Ordering::Relaxed)
+        load(&self.0.buckets) + load(&self.0.counters)
     }
 
-    /// Estimated bytes of all buckets and settlement records.
+    /// Estimated bytes of all buckets, plain counters and settlement records.
     pub fn bytes(&self) -> u64 {
-        self.0.bucket_bytes.load(Ordering::Relaxed) + self.0.settlement_bytes.load(Ordering::Relaxed)
+        load(&self.0.bucket_bytes) + load(&self.0.counter_bytes) + load(&self.0.settlement_bytes)
     }
 
-    /// Returns whether new buckets or new reservations are being rejected.
+    /// Returns whether new buckets, new plain counters or new reservations are being rejected.
     pub fn is_full(&self) -> bool {
-        let largest_share = self.shares().values().copied().max().filter(|_| self.is_rationed()).unwrap_or(0);
-        !self.has_capacity_beyond(largest_share) || !self.has_room_for_settlement()
+        self.buckets().is_full() || self.counters().is_full() || !self.has_room_for_settlement()
     }
 
     /// Returns whether less than an eighth of any cap is left, or a tenant has used up its share.
     pub fn is_nearly_full(&self) -> bool {
-        let is_near = |held: u64, cap: u64| held >= cap - cap / 8;
-        is_near(self.held(), self.0.max_buckets)
-            || is_near(self.bytes(), self.0.max_bytes)
-            || self.is_rationed() && self.is_full()
-            || is_near(self.0.settlement_bytes.load(Ordering::Relaxed), self.0.max_bytes / 2)
+        self.is_nearly_full_for_limits() || self.counters().is_nearly_full()
     }
 
-    /// Returns whether a request of this tenant may create a bucket.
-    pub(super) fn has_capacity(&self, tenant: Option<TenantId>) -> bool {
-        self.has_capacity_for(tenant, 1)
+    /// Like [`Budget::is_nearly_full`], but ignores whether plain counters have used up their half.
+    pub fn is_nearly_full_for_limits(&self) -> bool {
+        self.buckets().is_nearly_full() || is_near(load(&self.0.settlement_bytes), self.0.max_bytes / 2)
     }
 
-    /// Returns whether a request of this tenant may create this many buckets, at least 1.
-    pub(super) fn has_capacity_for(&self, tenant: Option<TenantId>, buckets: u64) -> bool {
-        let earlier = buckets - 1;
-        let rationed = tenant.filter(|_| self.is_rationed_after(earlier) && !Planted::TenantsHaveNoShares.is_made());
-        let share = rationed.map_or(0, |tenant| self.shares().get(&tenant).copied().unwrap_or(0) + earlier);
-        self.has_capacity_beyond(share + earlier)
+    /// The capacity for the buckets of limits. Plain counters can exceed their half, as when the node takes over
+    /// further shards, but they count only up to it.
+    pub(super) fn buckets(&self) -> Pool<'_> {
+        let Counts { max_buckets, max_bytes, .. } = *self.0;
+        let counter_bytes = load(&self.0.counter_bytes).min(max_bytes.div_ceil(2));
+        Pool {
+            held: load(&self.0.buckets) + load(&self.0.counters).min(max_buckets.div_ceil(2)),
+            held_bytes: load(&self.0.bucket_bytes) + counter_bytes,
+            other_bytes: load(&self.0.settlement_bytes),
+            max_buckets,
+            max_bytes,
+            shares: &self.0.bucket_shares,
+        }
     }
 
-    /// Returns whether more than `buckets` buckets of average size are free.
-    fn has_capacity_beyond(&self, buckets: u64) -> bool {
-        self.held() + buckets < self.0.max_buckets && self.bytes_after(buckets) < self.0.max_bytes
-    }
-
-    /// Returns whether at most a quarter of the buckets or bytes is free.
-    pub(super) fn is_rationed(&self) -> bool {
-        self.is_rationed_after(0)
-    }
-
-    /// Like [`Budget::is_rationed`], once this many buckets have been added.
-    pub(super) fn is_rationed_after(&self, buckets: u64) -> bool {
-        self.held() + buckets >= rationed_from(self.0.max_buckets)
-            || self.bytes_after(buckets) >= rationed_from(self.0.max_bytes)
-    }
-
-    /// The bytes in use once this many buckets of average size have been added.
-    fn bytes_after(&self, buckets: u64) -> u64 {
-        let average = || self.0.bucket_bytes.load(Ordering::Relaxed) / self.held().max(1);
-        self.bytes() + if buckets == 0 { 0 } else { average() * buckets }
+    /// The capacity for plain counters: half of each cap, or what limits have left if that is less.
+    pub(super) fn counters(&self) -> Pool<'_> {
+        let half_or_rest = |cap: u64, used: u64| cap.div_ceil(2).min(cap.saturating_sub(used));
+        Pool {
+            held: load(&self.0.counters),
+            held_bytes: load(&self.0.counter_bytes),
+            other_bytes: 0,
+            max_buckets: half_or_rest(self.0.max_buckets, load(&self.0.buckets)),
+            max_bytes: half_or_rest(self.0.max_bytes, load(&self.0.bucket_bytes) + load(&self.0.settlement_bytes)),
+            shares: &self.0.counter_shares,
+        }
     }
 
     /// Returns whether this many new buckets fit whenever the budget is not rationed. A request with more limits cannot
@@ -122,41 +120,10 @@ impl Budget {
         buckets as u64 <= self.0.max_buckets - rationed_from(self.0.max_buckets)
     }
 
-    pub(super) fn claim_share(&self, tenant: TenantId) {
-        *self.shares().entry(tenant).or_default() += 1;
-    }
-
-    pub(super) fn release_share(&self, tenant: TenantId) {
-        let mut shares = self.shares();
-        match shares.get_mut(&tenant) {
-            Some(count) if *count > 1 => *count -= 1,
-            _ => drop(shares.remove(&tenant)),
-        }
-    }
-
-    /// Changes the shares that a leader has `claimed` to `new`.
-    pub(super) fn replace_shares(&self, claimed: &mut BTreeMap<TenantId, u64>, new: BTreeMap<TenantId, u64>) {
-        if *claimed == new {
-            return;
-        }
-        let mut shares = self.shares();
-        new.iter().for_each(|(tenant, count)| *shares.entry(*tenant).or_default() += count);
-        for (tenant, old) in std::mem::replace(claimed, new) {
-            match shares.get_mut(&tenant) {
-                Some(count) if *count > old => *count -= old,
-                _ => drop(shares.remove(&tenant)),
-            }
-        }
-    }
-
-    fn shares(&self) -> MutexGuard<'_, BTreeMap<TenantId, u64>> {
-        self.0.shares.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns whether settlement records use less than half of the byte cap. Settlements are never rejected, so the
     /// caller must reject new reservations beyond that.
     pub fn has_room_for_settlement(&self) -> bool {
-        self.0.settlement_bytes.load(Ordering::Relaxed) < self.0.max_bytes / 2
+        load(&self.0.settlement_bytes) < self.0.max_bytes / 2
     }
 
     /// Bytes of a bucket in the tables of its replicas and its leader.
@@ -176,7 +143,7 @@ impl Budget {
 
     /// Scales a size in the replicated state by the number of replicas per led shard.
     pub(super) fn replicated(&self, bytes: usize) -> u64 {
-        bytes as u64 * self.0.replicas.load(Ordering::Relaxed)
+        bytes as u64 * load(&self.0.replicas)
     }
 
     /// Changes a leader's `memory_usage` to `new`.
@@ -186,6 +153,8 @@ impl Budget {
             (&self.0.buckets, old.buckets, new.buckets),
             (&self.0.bucket_bytes, old.bucket_bytes, new.bucket_bytes),
             (&self.0.settlement_bytes, old.settlement_bytes, new.settlement_bytes),
+            (&self.0.counters, old.counters, new.counters),
+            (&self.0.counter_bytes, old.counter_bytes, new.counter_bytes),
         ];
         for (count, old, new) in changes.into_iter().filter(|(_, old, new)| old != new) {
             let all = count.fetch_add(new.wrapping_sub(old), Ordering::Relaxed);
@@ -201,7 +170,6 @@ impl MemoryUsage {
     }
 }
 
-/// The usage from which the rest of `cap` is rationed.
-fn rationed_from(cap: u64) -> u64 {
-    cap / 4 * 3
+fn load(count: &AtomicU64) -> u64 {
+    count.load(Ordering::Relaxed)
 }

@@ -7,17 +7,21 @@
 
 use super::Leader;
 use super::limit_usage::LimitUsage;
+use super::memory_cap::MemoryUsage;
 use crate::state::{CounterRecord, CounterTable};
 use crate::window::{WindowRule, WindowUsage};
-use crate::{Counter, Key, ShardTime, State, TenantId};
+use crate::{Counter, Database, Key, ShardTime, State, TenantId};
 
 /// An entry with this many counters takes no further call. It then has less than 1 MB of them.
-const FULL_ENTRY_COUNTERS: usize = 16_384;
+pub(super) const FULL_ENTRY_COUNTERS: usize = 16_384;
+
+/// The largest hash takes as much of an entry as this many further numbers.
+const HASH_SURCHARGE: usize = 7;
 
 /// Why [`Leader::write_counters`] has changed nothing.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum CounterRefusal {
-    /// The node has reached its memory cap, or the tenant its share.
+    /// The counters have used up their half of the memory cap, or the tenant its share of that.
     #[error("no capacity for a new counter under max_buckets or max_memory")]
     NoRoom,
     /// The call can be repeated once the next entry has been proposed.
@@ -46,49 +50,63 @@ impl Leader {
         known.map_or_else(by_grants, |used| used.count(now)).map(|count| (count.units, count.until))
     }
 
-    /// Sets the counters of distinct keys, and deletes those without a value. New ones count against the share of
-    /// `tenant`.
+    /// Sets the counters of distinct keys in a database, and deletes those without a value. New ones count against the
+    /// share of `tenant`.
     ///
     /// This makes the next [`Leader::proposal`] due, even without writes. Neither the writes nor the reads before them
     /// may be reported until it has committed, because another leader may have taken over.
     ///
     /// # Errors
-    /// Fails, and changes nothing, if the new counters do not all fit in the memory cap, or the next entry is full.
+    /// Fails, and changes nothing, if the new counters and fields do not all fit in the memory cap, or the next entry is full.
     pub fn write_counters(
         &mut self,
         state: &State,
         now: ShardTime,
         tenant: Option<TenantId>,
+        database: Database,
         writes: &[(Key, Option<Counter>)],
     ) -> Result<(), CounterRefusal> {
         let (counters, memory_cap) = (&mut self.counters, &self.options.budget);
-        if !writes.is_empty() && counters.queued.records.len() >= FULL_ENTRY_COUNTERS {
+        let queued = counters.queued.records.len() + HASH_SURCHARGE * counters.queued.hashes;
+        if !writes.is_empty() && queued >= FULL_ENTRY_COUNTERS {
             return Err(CounterRefusal::EntryFull);
         }
-        let is_new =
-            |(key, counter): &&(Key, Option<Counter>)| counter.is_some() && counters.record(state, *key).is_none();
-        let new = writes.iter().filter(is_new).count() as u64;
-        if new > 0 && !memory_cap.has_capacity_for(tenant, new) {
+        let (mut new, mut has_new_names) = (0, false);
+        for (key, after) in writes.iter().filter_map(|(key, counter)| Some((*key, counter.as_ref()?))) {
+            match counters.record(state, key) {
+                None => new += 1,
+                Some(before) => {
+                    has_new_names |= after.names().any(|name| before.counter.names().all(|old| old != name))
+                }
+            }
+        }
+        // A new field name can take more memory than a new key.
+        if (new > 0 || has_new_names) && !memory_cap.counters().has_capacity_for(tenant, new.max(1)) {
             self.request_sweep(now);
             return Err(CounterRefusal::NoRoom);
         }
 
         // The whole call is rationed if its last counter is, so that a large one cannot avoid its tenant's share.
-        let new_owner = tenant.filter(|_| new > 0 && memory_cap.is_rationed_after(new - 1));
-        for &(key, counter) in writes {
-            let before = counters.record(state, key);
-            let owner = before.map_or(new_owner, |before| before.owner);
-            counters.queued.records.insert(key, counter.map(|counter| CounterRecord { counter, owner }));
-            counters.queued.added += isize::from(counter.is_some()) - isize::from(before.is_some());
-            if let Some(owner) = owner.filter(|_| before.is_none() && counter.is_some()) {
-                memory_cap.claim_share(owner);
+        let new_owner = tenant.filter(|_| new > 0 && memory_cap.counters().is_rationed_after(new - 1));
+        for (key, counter) in writes {
+            let earlier_owner = counters.record(state, *key).map(|before| before.owner);
+            let (existed, owner) = (earlier_owner.is_some(), earlier_owner.unwrap_or(new_owner));
+            let record = counter.clone().map(|counter| CounterRecord { counter, database, owner });
+            let replaced = counters.queued.records.insert(*key, record).flatten();
+            counters.queued.hashes += usize::from(counter.as_ref().is_some_and(Counter::is_hash));
+            counters.queued.hashes -= usize::from(replaced.is_some_and(|record| record.counter.is_hash()));
+            counters.queued.added += isize::from(counter.is_some()) - isize::from(existed);
+            if let Some(owner) = owner.filter(|_| !existed && counter.is_some()) {
+                memory_cap.counters().shares.claim(owner);
                 *counters.claimed.entry(owner).or_default() += 1;
             }
         }
         counters.is_awaited = true;
 
         if new > 0 {
-            let more = self.memory_usage.with_buckets(new, memory_cap.replicated(CounterTable::BYTES_PER_COUNTER));
+            let usage = self.memory_usage;
+            let counter_bytes = usage.counter_bytes + new * memory_cap.replicated(CounterTable::BYTES_PER_COUNTER);
+            let more = MemoryUsage { counters: usage.counters + new, counter_bytes, ..usage };
             memory_cap.replace(&mut self.memory_usage, more);
         }
         Ok(())

@@ -24,10 +24,10 @@ impl Owners {
 
     /// Counts a new bucket against its tenant's share, if buckets are rationed.
     pub(super) fn claim(&mut self, tenant: TenantId, bucket: BucketId) {
-        if self.memory_cap.is_rationed() {
-            self.memory_cap.claim_share(tenant);
+        if self.memory_cap.buckets().is_rationed() {
+            self.memory_cap.buckets().shares.claim(tenant);
             if let Some((previous, _)) = self.table.insert(bucket.key, Some((tenant, bucket.limit))).flatten() {
-                self.memory_cap.release_share(previous);
+                self.memory_cap.buckets().shares.release(previous);
             }
         }
     }
@@ -36,13 +36,16 @@ impl Owners {
     pub(super) fn sweep(&mut self, is_used: impl Fn(BucketId) -> bool) {
         self.table.sweep(SWEPT_KEYS.max(self.table.len() / SWEPT_PART), |key, owner| {
             let unused = owner.filter(|(_, limit)| !is_used(BucketId::new(*limit, key)));
-            unused.inspect(|(tenant, _)| self.memory_cap.release_share(*tenant)).is_some()
+            unused.inspect(|(tenant, _)| self.memory_cap.buckets().shares.release(*tenant)).is_some()
         });
     }
 }
 
 impl Drop for Owners {
     fn drop(&mut self) {
-        self.table.iter().filter_map(|(_, owner)| *owner).for_each(|(tenant, _)| self.memory_cap.release_share(tenant));
+        self.table
+            .iter()
+            .filter_map(|(_, owner)| *owner)
+            .for_each(|(tenant, _)| self.memory_cap.buckets().shares.release(tenant));
     }
 }

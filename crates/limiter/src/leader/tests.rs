@@ -4,8 +4,8 @@ use super::limit_usage::LimitUsage;
 use super::withheld_refunds::Freed;
 use crate::{
     AcquireInput, AcquireOrigin, Algorithm, Applied, BucketId, Budget, Charge, ClockReading, Command, Consistency,
-    Counter, Decision, DecisionMode, Key, Leader, LeaderOptions, LimitId, LimitName, LimitSpec, Number, Pace, Quota,
-    Settlement, SettlementId, ShardTime, Stamp, State,
+    Counter, CounterValue, Database, Decision, DecisionMode, FieldName, Key, Leader, LeaderOptions, LimitId, LimitName,
+    LimitSpec, Number, Pace, Quota, Settlement, SettlementId, ShardTime, Stamp, State,
 };
 
 const SECOND: i64 = 1_000_000_000;
@@ -204,14 +204,25 @@ fn a_rarely_used_window_costs_at_most_96_bytes_and_the_memory_cap_counts_them() 
 }
 
 #[test]
-fn a_counter_takes_no_more_memory_than_a_fixed_window_and_the_memory_cap_counts_it() {
+fn a_counter_takes_no_more_memory_than_a_fixed_window_a_hash_twice_as_much_and_the_memory_cap_counts_them() {
     let day = Quota::new(1_000, 86_400 * SECOND).expect("a legal quota");
     let window_bytes = used_once(Algorithm::FixedWindow(day, None)).0.bytes();
-    for (text, max_bytes) in [("1", window_bytes * 2 / 3), ("-1.2345678901234567e+308", window_bytes)] {
+    let (integer_bytes, layout_bytes) = (window_bytes * 2 / 3, 2_048);
+    let number = |text: &str| Number::parse(text.as_bytes()).expect("a number");
+    for (text, max_bytes) in [
+        ("1", integer_bytes),
+        ("-1.2345678901234567e+308", window_bytes),
+        ("start=1 end=2 count=3 last_refill_timestamp=4", 2 * integer_bytes + layout_bytes),
+        ("last=1.7e+15 tokens=4.999999990000001", 2 * integer_bytes + layout_bytes),
+        ("a=0.5 b=0.5 c=0.5 d=0.5", 2 * window_bytes + layout_bytes),
+    ] {
         let (mut state, mut leader) = shard_with_any_limit();
-        let counter = Number::parse(text.as_bytes()).map(|number| Counter { number, expires_ms: Some(i64::MAX) });
-        let (writes, now): (Vec<_>, _) = ((0..BUCKETS).map(|number| (key(number), counter)).collect(), stamp(SECOND));
-        leader.write_counters(&state, now.at, None, &writes).expect("they fit");
+        let fields = text.split(' ').filter_map(|field| field.split_once('='));
+        let fields: Box<[_]> = fields.map(|(name, value)| (FieldName::from(name.as_bytes()), number(value))).collect();
+        let value = if fields.is_empty() { CounterValue::Number(number(text)) } else { CounterValue::Hash(fields) };
+        let counter = Some(Counter { value, expires_ms: Some(i64::MAX) });
+        let (writes, now) = (Vec::from_iter((0..BUCKETS).map(|number| (key(number), counter.clone()))), stamp(SECOND));
+        leader.write_counters(&state, now.at, None, Database(1), &writes).expect("they fit");
         state.apply(&leader.proposal(&state, now).expect("the writes are due"));
         leader.grants_committed(&state);
         leader.tick(&state, now.at, 0);

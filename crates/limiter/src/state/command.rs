@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::counter_table::CounterWrites;
+use super::counter_record::CounterWrites;
 use super::marks::MarkWrites;
 use crate::permits::Permit;
 use crate::refunds::RefundHistory;

@@ -2,155 +2,185 @@
 //!
 //! # Invariants
 //!
-//! - A key is in at most one of the two tables.
-//! - Without counters, the table equals its default. Snapshots omit it then, so it must not keep a sweep's position.
+//! - A key is in at most one table of one database.
+//! - A database without counters is absent, and a table of hashes without any equals its default. Snapshots can omit
+//!   them, so they must not keep a sweep's position.
+
+mod layouts;
+mod slots;
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
 
+use self::layouts::Layouts;
+use self::slots::{HashSlot, Narrow, SlotTable, Wide};
+use super::counter_record::{CounterRecord, CounterWrites};
 use super::expired::share_of;
-use crate::{Counter, Key, Number, ShardTime, Table, TenantId};
+use crate::plain_counter::is_expired;
+use crate::{CounterValue, Database, Key, Number, ShardTime, Table, TenantId};
 
-/// The stored expiry of a counter that has none.
-const NEVER: i64 = i64::MIN;
-
-/// A counter and its owner.
-#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
-pub(crate) struct CounterRecord {
-    pub(crate) counter: Counter,
-    /// The tenant against whose share it counts; `None` unless memory was rationed when it was created.
-    pub(crate) owner: Option<TenantId>,
-}
-
-/// The new values of the counters that a log entry changes.
-#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
-pub struct CounterWrites(
-    /// Sorted by key. `None` deletes a counter.
-    pub(crate) Vec<(Key, Option<CounterRecord>)>,
-);
+/// The number of counters of each owner.
+type Owned = BTreeMap<TenantId, u64>;
 
 /// All counters of a shard, including expired ones that no sweep has dropped yet.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub(crate) struct CounterTable {
+    databases: BTreeMap<Database, Tables>,
+    layouts: Layouts,
+    /// A counter may never expire, so its owner's share must outlast a leadership.
+    owned: Owned,
+}
+
+/// The counters of one database. Each is in the smallest slot that holds it.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+struct Tables {
     narrow: Table<Narrow>,
     wide: Table<Wide>,
-    /// The number of counters of each owner. A counter may never expire, so its share must outlast a leadership.
-    owned: BTreeMap<TenantId, u64>,
+    narrow_hashes: Table<HashSlot<[u64; 4]>>,
+    wide_hashes: Table<HashSlot<[u64; 8]>>,
 }
 
-/// An integer without an owner, as most counters are.
-#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Serialize)]
-struct Narrow {
-    integer: i64,
-    expires_ms: i64,
-}
+/// The stored form of a [`CounterTable`] that has only numbers in database 0.
+#[derive(Deserialize)]
+pub(super) struct ShortForm(Table<Narrow>, Table<Wide>, Owned);
 
-/// A decimal, or a counter with an owner.
-#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Serialize)]
-struct Wide {
-    number: [u8; 16],
-    expires_ms: i64,
-    owner: Option<TenantId>,
+impl From<ShortForm> for CounterTable {
+    fn from(ShortForm(narrow, wide, owned): ShortForm) -> Self {
+        let databases = [(Database(0), Tables { narrow, wide, ..Tables::default() })].into();
+        Self { databases, layouts: Layouts::default(), owned }
+    }
 }
 
 impl CounterTable {
-    /// Average bytes of a counter in the smaller of the two tables.
+    /// Average bytes of a counter in the smallest slot.
     pub(crate) const BYTES_PER_COUNTER: usize = Table::<Narrow>::BYTES_PER_KEY;
 
+    /// Returns the fields of the [`ShortForm`], if there are counters and it holds them all.
+    pub(super) fn short_form(&self) -> Option<impl Serialize> {
+        let tables = self.databases.get(&Database(0))?;
+        (tables.narrow.len() + tables.wide.len() == self.len()).then_some((&tables.narrow, &tables.wide, &self.owned))
+    }
+
     pub(crate) fn len(&self) -> usize {
-        self.narrow.len() + self.wide.len()
+        self.databases.values().map(Tables::len).sum()
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.len() == 0
+        self.databases.is_empty()
     }
 
     /// Estimate of the memory that the counters take, in bytes.
     pub(crate) fn estimated_bytes(&self) -> usize {
-        self.narrow.len() * Self::BYTES_PER_COUNTER + self.wide.len() * Table::<Wide>::BYTES_PER_KEY
+        self.tables().map(|(_, table)| table.estimated_bytes()).sum::<usize>() + self.layouts.estimated_bytes()
     }
 
     /// Memory used by the tables, in bytes.
     #[cfg(test)]
     pub(crate) fn bytes(&self) -> usize {
-        self.narrow.bytes() + self.wide.bytes()
+        self.tables().map(|(_, table)| table.bytes()).sum::<usize>() + self.layouts.estimated_bytes()
     }
 
     /// The number of counters of each owner.
-    pub(crate) fn owned(&self) -> &BTreeMap<TenantId, u64> {
+    pub(crate) fn owned(&self) -> &Owned {
         &self.owned
     }
 
     /// Returns a key's record, even if it has expired.
     #[inline]
     pub(crate) fn get(&self, key: Key) -> Option<CounterRecord> {
-        let (number, expires_ms, owner) = if let Some(narrow) = self.narrow.get(key) {
-            (Number::Integer(narrow.integer), narrow.expires_ms, None)
-        } else {
-            self.wide.get(key).map(|wide| (Number::from_bytes(wide.number), wide.expires_ms, wide.owner))?
-        };
-        let expires_ms = (expires_ms != NEVER).then_some(expires_ms);
-        Some(CounterRecord { counter: Counter { number, expires_ms }, owner })
+        self.tables().find_map(|(database, table)| {
+            table.counter(key, &self.layouts).map(|(counter, owner)| CounterRecord { counter, database, owner })
+        })
+    }
+
+    /// Returns the key, the database and the expiry of each counter whose [`Key::rank`] is in a range.
+    pub(crate) fn range(&self, ranks: RangeInclusive<u64>) -> impl Iterator<Item = (Key, Database, Option<i64>)> {
+        self.tables().flat_map(move |(database, table)| {
+            table.expiries(ranks.clone()).map(move |(key, expires_ms)| (key, database, expires_ms))
+        })
     }
 
     /// Applies the writes of a log entry. Also sweeps two counters for each, which keeps up with any rate of new keys.
     pub(super) fn write(&mut self, writes: &CounterWrites, now: ShardTime) {
         for (key, record) in &writes.0 {
-            self.set(*key, record.filter(|record| !record.counter.is_expired(now.millis())));
+            self.set(*key, record.as_ref().filter(|record| !record.counter.is_expired(now.millis())));
         }
         self.sweep(now, 2 * writes.0.len());
     }
 
-    fn set(&mut self, key: Key, record: Option<CounterRecord>) {
-        if let Some(old) = self.wide.remove(key) {
-            disown(&mut self.owned, old.owner);
+    fn set(&mut self, key: Key, record: Option<&CounterRecord>) {
+        let Self { databases, layouts, owned } = self;
+        let home = record.map(|record| (record.database, Tables::position(record)));
+        if let Some((record, (database, position))) = record.zip(home) {
+            record.owner.into_iter().for_each(|owner| *owned.entry(owner).or_default() += 1);
+            if databases.entry(database).or_default().each_mut()[position].store(key, record, layouts, owned) {
+                return;
+            }
         }
-        let Some(CounterRecord { counter, owner }) = record else {
-            self.narrow.remove(key);
-            return;
-        };
 
-        let expires_ms = counter.expires_ms.unwrap_or(NEVER);
-        if let (Number::Integer(integer), None) = (counter.number, owner) {
-            self.narrow.insert(key, Narrow { integer, expires_ms });
-        } else {
-            self.narrow.remove(key);
-            self.wide.insert(key, Wide { number: counter.number.to_bytes(), expires_ms, owner });
-            owner.into_iter().for_each(|owner| *self.owned.entry(owner).or_default() += 1);
+        // The key is deleted, or new to its table, so another table may still hold it.
+        for (database, tables) in databases {
+            let others = tables.each_mut().into_iter().enumerate().filter(|(at, _)| home != Some((*database, *at)));
+            others.for_each(|(_, table)| table.delete(key, layouts, owned));
         }
     }
 
     /// Scans about `keys` counters, and drops the expired ones.
     pub(super) fn sweep(&mut self, now: ShardTime, keys: usize) {
-        let Self { narrow, wide, owned } = self;
-        let all = narrow.len() + wide.len();
-        narrow.sweep(share_of(keys, narrow.len(), all), |_, narrow| has_expired(narrow.expires_ms, now));
-        wide.sweep(share_of(keys, wide.len(), all), |_, wide| {
-            let has_expired = has_expired(wide.expires_ms, now);
-            disown(owned, wide.owner.filter(|_| has_expired));
-            has_expired
+        let all = self.len();
+        let Self { databases, layouts, owned } = self;
+        databases.retain(|_, tables| {
+            for table in tables.each_mut() {
+                table.drop_expired(share_of(keys, table.count(), all), now.millis(), layouts, owned);
+            }
+            if tables.narrow_hashes.is_empty() && tables.wide_hashes.is_empty() {
+                (tables.narrow_hashes, tables.wide_hashes) = Default::default();
+            }
+            tables.len() > 0
         });
-        if self.is_empty() {
-            *self = Self::default();
-        }
     }
 
     /// Returns whether each counter of a sample has expired. Each `turn` reads about `keys` other counters.
     pub(super) fn sample(&self, now: ShardTime, turn: usize, keys: usize) -> impl Iterator<Item = bool> {
-        let narrow = self.narrow.sample(turn, share_of(keys, self.narrow.len(), self.len()));
-        let wide = self.wide.sample(turn, share_of(keys, self.wide.len(), self.len()));
-        let expiries = narrow.map(|narrow| narrow.expires_ms).chain(wide.map(|wide| wide.expires_ms));
-        expiries.map(move |expires_ms| has_expired(expires_ms, now))
+        let all = self.len();
+        let expiries =
+            self.tables().flat_map(move |(_, table)| table.sampled(turn, share_of(keys, table.count(), all)));
+        expiries.map(move |expires_ms| is_expired(expires_ms, now.millis()))
+    }
+
+    fn tables(&self) -> impl Iterator<Item = (Database, &dyn SlotTable)> {
+        self.databases.iter().flat_map(|(database, tables)| tables.each().map(|table| (*database, table)))
     }
 }
 
-fn has_expired(expires_ms: i64, now: ShardTime) -> bool {
-    expires_ms != NEVER && expires_ms < now.millis()
+impl Tables {
+    fn each(&self) -> [&dyn SlotTable; 4] {
+        [&self.narrow, &self.wide, &self.narrow_hashes, &self.wide_hashes]
+    }
+
+    fn each_mut(&mut self) -> [&mut dyn SlotTable; 4] {
+        [&mut self.narrow, &mut self.wide, &mut self.narrow_hashes, &mut self.wide_hashes]
+    }
+
+    /// Returns the position of a record's table in [`Tables::each`].
+    fn position(record: &CounterRecord) -> usize {
+        match (&record.counter.value, record.owner) {
+            (CounterValue::Number(Number::Integer(_)), None) => 0,
+            (CounterValue::Number(_), _) => 1,
+            (CounterValue::Hash(fields), _) if slots::words(fields).count() <= 4 => 2,
+            (CounterValue::Hash(_), _) => 3,
+        }
+    }
+
+    fn len(&self) -> usize {
+        self.narrow.len() + self.wide.len() + self.narrow_hashes.len() + self.wide_hashes.len()
+    }
 }
 
 /// Subtracts a counter from those of its owner.
-pub(crate) fn disown(owned: &mut BTreeMap<TenantId, u64>, owner: Option<TenantId>) {
+pub(crate) fn disown(owned: &mut Owned, owner: Option<TenantId>) {
     let Some(owner) = owner else { return };
     match owned.get_mut(&owner) {
         Some(count) if *count > 1 => *count -= 1,

@@ -10,10 +10,12 @@ use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::State;
+use super::counter_table::ShortForm;
 
 const IS_HANDED_OVER: u8 = 1;
-const HAS_COUNTERS: u8 = 2;
+const HAS_SHORT_COUNTERS: u8 = 2;
 const HAS_MARKS: u8 = 4;
+const HAS_COUNTERS: u8 = 8;
 
 impl Serialize for State {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
@@ -21,12 +23,14 @@ impl Serialize for State {
         let Self { horizon, limits_version, limits, settled, sweep_next, counters, marks, .. } = self;
         let before = (stamp, leadership, lossless_since, node, deposed);
         let after = (handed_by, handed, horizon, limits_version, limits, settled, sweep_next);
-        let (counters, marks) = ((!counters.is_empty()).then_some(counters), (!marks.is_empty()).then_some(marks));
+        let (short, marks) = (counters.short_form(), (!marks.is_empty()).then_some(marks));
+        let counters = (short.is_none() && !counters.is_empty()).then_some(counters);
         let flag = |is_set: bool, flag: u8| if is_set { flag } else { 0 };
         let flags = flag(*is_handed_over, IS_HANDED_OVER)
-            | flag(counters.is_some(), HAS_COUNTERS)
-            | flag(marks.is_some(), HAS_MARKS);
-        (before, flags, after, Announced(counters), Announced(marks)).serialize(serializer)
+            | flag(short.is_some(), HAS_SHORT_COUNTERS)
+            | flag(marks.is_some(), HAS_MARKS)
+            | flag(counters.is_some(), HAS_COUNTERS);
+        (before, flags, after, Announced(short), Announced(marks), Announced(counters)).serialize(serializer)
     }
 }
 
@@ -44,7 +48,7 @@ impl<T: Serialize> Serialize for Announced<T> {
 
 impl<'de> Deserialize<'de> for State {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_tuple(5, StateVisitor)
+        deserializer.deserialize_tuple(6, StateVisitor)
     }
 }
 
@@ -60,12 +64,13 @@ impl<'de> Visitor<'de> for StateVisitor {
     fn visit_seq<A: SeqAccess<'de>>(self, mut parts: A) -> Result<State, A::Error> {
         let (stamp, leadership, lossless_since, node, deposed) = next(&mut parts)?;
         let flags: u8 = next(&mut parts)?;
-        if flags > IS_HANDED_OVER | HAS_COUNTERS | HAS_MARKS {
+        if flags > IS_HANDED_OVER | HAS_SHORT_COUNTERS | HAS_MARKS | HAS_COUNTERS {
             return Err(A::Error::custom("unknown flags in a shard's state"));
         }
         let (handed_by, handed, horizon, limits_version, limits, settled, sweep_next) = next(&mut parts)?;
-        let counters = announced(&mut parts, flags & HAS_COUNTERS != 0)?;
-        let marks = announced(&mut parts, flags & HAS_MARKS != 0)?;
+        let short: Option<ShortForm> = announced(&mut parts, flags & HAS_SHORT_COUNTERS != 0)?;
+        let marks = announced(&mut parts, flags & HAS_MARKS != 0)?.unwrap_or_default();
+        let counters = announced(&mut parts, flags & HAS_COUNTERS != 0)?.or(short.map(Into::into)).unwrap_or_default();
 
         Ok(State {
             stamp,
@@ -87,11 +92,11 @@ impl<'de> Visitor<'de> for StateVisitor {
     }
 }
 
-fn announced<'de, T: Default + Deserialize<'de>, A: SeqAccess<'de>>(
+fn announced<'de, T: Deserialize<'de>, A: SeqAccess<'de>>(
     parts: &mut A,
     is_present: bool,
-) -> Result<T, A::Error> {
-    if is_present { next(parts) } else { next(parts).map(|()| T::default()) }
+) -> Result<Option<T>, A::Error> {
+    if is_present { next(parts).map(Some) } else { next(parts).map(|()| None) }
 }
 
 fn next<'de, T: Deserialize<'de>, A: SeqAccess<'de>>(parts: &mut A) -> Result<T, A::Error> {

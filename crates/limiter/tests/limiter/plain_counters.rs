@@ -5,9 +5,9 @@ use std::ops::Range;
 
 use proptest::prelude::*;
 use tollgate_limiter::{
-    AcquireInput, Algorithm, Applied, BucketId, Budget, Command, Counter, CounterRefusal, Decision, DecisionMode,
-    Expiry, Key, LeaderOptions, LimitId, Number, Pace, Receipt, Refusal, Settlement, SettlementId, ShardTime, State,
-    TenantId,
+    AcquireInput, Algorithm, Applied, BucketId, Budget, Command, Counter, CounterFilter, CounterRefusal, CounterValue,
+    Database, Decision, DecisionMode, Expiry, FieldName, Key, LeaderOptions, LimitId, MAX_FIELD_NAME_BYTES, Number,
+    Pace, Receipt, Refusal, Settlement, SettlementId, ShardTime, State, TenantId,
 };
 
 use crate::counters::counter as window;
@@ -20,13 +20,13 @@ const SECOND: i64 = 1_000 * MS;
 /// The number of keys in a history.
 const KEYS: u64 = 12;
 
-fn shard(max_buckets: u64) -> Shard {
-    let budget = Budget::new(max_buckets);
+fn shard(max_counters: u64) -> Shard {
+    let budget = Budget::new(max_counters.saturating_mul(2));
     Shard::new(LeaderOptions { horizon_lead_ns: 2 * SECOND, commit_ns: MS, budget }, at(SECOND))
 }
 
 fn integer(integer: i64, expires_ms: Option<i64>) -> Counter {
-    Counter { number: Number::Integer(integer), expires_ms }
+    Counter::new(Number::Integer(integer), expires_ms)
 }
 
 fn write(
@@ -35,8 +35,8 @@ fn write(
     keys: Range<u64>,
     counter: Option<Counter>,
 ) -> Result<(), CounterRefusal> {
-    let writes: Vec<_> = keys.map(|number| (key(number), counter)).collect();
-    shard.leader.write_counters(&shard.state, shard.now, tenant.map(TenantId::of), &writes)
+    let writes: Vec<_> = keys.map(key).zip(std::iter::repeat(counter)).collect();
+    shard.leader.write_counters(&shard.state, shard.now, tenant.map(TenantId::of), Database(0), &writes)
 }
 
 /// Creates counters for a tenant one at a time until one is rejected, and returns their number.
@@ -47,10 +47,12 @@ fn fill(shard: &mut Shard, tenant: &str, first: u64, expires_ms: Option<i64>) ->
     created
 }
 
+type Writes = BTreeMap<u64, Option<(CounterValue, Option<i64>)>>;
+
 #[derive(Clone, Debug)]
 enum Event {
-    /// Sets keys to a number that lives for some milliseconds, or deletes them.
-    Write(BTreeMap<u64, Option<(Number, Option<i64>)>>),
+    /// Sets keys of a database to a value that lives for some milliseconds, or deletes them.
+    Write(u8, Writes),
     Propose,
     /// The replicas apply the entry in flight. The leader learns of that later.
     Apply,
@@ -67,9 +69,15 @@ enum Event {
 fn events() -> impl Strategy<Value = Vec<Event>> {
     let decimal = "-?[0-9]{1,14}\\.[0-9]{1,14}".prop_map(|text| Number::parse(text.as_bytes()).expect("a decimal"));
     let number = prop_oneof![3 => any::<i64>().prop_map(Number::Integer), 1 => decimal];
-    let value = prop::option::weighted(0.8, (number, prop::option::of(0..50_i64)));
+    let names = prop::sample::subsequence(vec!["a", "b", "c", "d", "e"], 1..=4).prop_shuffle();
+    let hash = (names, prop::collection::vec(number.clone(), 4)).prop_map(|(names, numbers)| {
+        CounterValue::Hash(names.into_iter().map(|name| FieldName::from(name.as_bytes())).zip(numbers).collect())
+    });
+    let value = prop_oneof![number.prop_map(CounterValue::Number), hash];
+    let value = prop::option::weighted(0.8, (value, prop::option::of(0..50_i64)));
     let event = prop_oneof![
-        8 => prop::collection::btree_map(0..KEYS, value, 0..4).prop_map(Event::Write),
+        8 => (0..3_u8, prop::collection::btree_map(0..KEYS, value, 0..4))
+            .prop_map(|(database, writes)| Event::Write(database, writes)),
         4 => Just(Event::Propose),
         2 => Just(Event::Apply),
         3 => Just(Event::Commit),
@@ -95,7 +103,7 @@ impl Modelled {
     fn run(&mut self, event: Event) {
         let shard = &mut self.shard;
         match event {
-            Event::Write(writes) => self.write(writes),
+            Event::Write(database, writes) => self.write(Database(database), writes),
             Event::Propose if self.proposed.is_none() && !self.is_commit_due => {
                 let command = shard.leader.proposal(&shard.state, shard.stamp());
                 self.proposed = command.map(|command| (command, self.latest.clone()));
@@ -126,13 +134,13 @@ impl Modelled {
         }
     }
 
-    fn write(&mut self, writes: BTreeMap<u64, Option<(Number, Option<i64>)>>) {
+    fn write(&mut self, database: Database, writes: Writes) {
         let Shard { leader, state, now, .. } = &mut self.shard;
         let counter =
-            |(number, ttl_ms): (_, Option<i64>)| Counter { number, expires_ms: ttl_ms.map(|ms| now.millis() + ms) };
+            |(value, ttl_ms): (_, Option<i64>)| Counter { value, expires_ms: ttl_ms.map(|ms| now.millis() + ms) };
         let writes: Vec<_> = writes.into_iter().map(|(number, value)| (key(number), value.map(counter))).collect();
         let tenant = TenantId::of(writes.len() % 2);
-        if leader.write_counters(state, *now, Some(tenant), &writes).is_ok() {
+        if leader.write_counters(state, *now, Some(tenant), database, &writes).is_ok() {
             for (key, counter) in writes {
                 self.latest.remove(&key);
                 self.latest.extend(counter.map(|counter| (key, counter)));
@@ -165,10 +173,18 @@ impl Modelled {
 
         for key in (0..KEYS).map(key) {
             let live = |counters: &BTreeMap<Key, Counter>| {
-                counters.get(&key).copied().filter(|one| !one.is_expired(now.millis()))
+                counters.get(&key).cloned().filter(|one| !one.is_expired(now.millis()))
             };
             assert_eq!(leader.counter(state, key, *now), live(&self.latest));
             assert_eq!(state.counter(key, *now), live(&self.committed));
+        }
+
+        // A scan finds the keys that are committed, and that no later write has deleted.
+        let selected = leader.scan_counters(state, *now, CounterFilter::default(), 0).selected;
+        for key in (0..KEYS).map(key) {
+            let found: Vec<_> = selected.iter().filter(|(found, _)| *found == key).map(|(_, expiry)| *expiry).collect();
+            let latest = Vec::from_iter(leader.counter(state, key, *now).map(|counter| counter.expires_ms));
+            assert!(found == latest || found.is_empty() && state.counter(key, *now).is_none(), "{found:?}");
         }
     }
 }
@@ -177,10 +193,10 @@ proptest! {
     #[test]
     fn counters_are_a_map_through_commits_limit_changes_handovers_crashes_and_snapshots(
         events in events(),
-        max_buckets in prop_oneof![Just(8), Just(1_000)],
+        max_counters in prop_oneof![Just(8), Just(1_000)],
     ) {
         let (latest, committed, follower) = Default::default();
-        let shard = shard(max_buckets);
+        let shard = shard(max_counters);
         let mut model = Modelled { shard, latest, committed, proposed: None, is_commit_due: false, follower, followed: 0 };
         for event in events {
             model.run(event);
@@ -194,7 +210,7 @@ proptest! {
         shard.commit();
         idle(&mut shard, 1);
         prop_assert_eq!((shard.options.budget.held(), shard.options.budget.bytes()), (0, 0));
-        prop_assert_eq!(fill(&mut shard, "shop", 0, None) as u64, max_buckets / 8 * 7);
+        prop_assert_eq!(fill(&mut shard, "shop", 0, None) as u64, max_counters / 8 * 7);
     }
 }
 
@@ -213,15 +229,18 @@ fn a_flood_on_one_key_takes_one_write_and_a_read_takes_an_entry_that_every_relea
 
 #[test]
 fn a_full_entry_takes_no_further_write_and_stays_below_a_megabyte() {
-    let mut shard = shard(u64::MAX);
-    let decimal = Counter { number: Number::parse(b"0.5").expect("a decimal"), expires_ms: Some(i64::MAX) };
-    write(&mut shard, None, 0..16_384, Some(decimal)).expect("it fits");
-    assert_eq!(write(&mut shard, None, 0..1, None), Err(CounterRefusal::EntryFull));
-    assert_eq!(write(&mut shard, None, 0..0, None), Ok(()));
+    let decimal = Number::parse(b"0.5").expect("a decimal");
+    let hash = (0..4).map(|name| (FieldName::from(&[name; MAX_FIELD_NAME_BYTES][..]), decimal)).collect();
+    for (value, keys) in [(CounterValue::Number(decimal), 16_384), (CounterValue::Hash(hash), 2_048)] {
+        let mut shard = shard(u64::MAX);
+        write(&mut shard, None, 0..keys, Some(Counter { value, expires_ms: Some(i64::MAX) })).expect("it fits");
+        assert_eq!(write(&mut shard, None, 0..1, None), Err(CounterRefusal::EntryFull));
+        assert_eq!(write(&mut shard, None, 0..0, None), Ok(()));
 
-    shard.commit();
-    assert!(encoded(&shard.log[1]).len() < 1 << 20);
-    assert_eq!(write(&mut shard, None, 0..1, None), Ok(()));
+        shard.commit();
+        assert!(encoded(&shard.log[1]).len() < 1 << 20);
+        assert_eq!(write(&mut shard, None, 0..1, None), Ok(()));
+    }
 }
 
 #[test]
@@ -232,13 +251,77 @@ fn at_the_memory_cap_a_call_changes_nothing_unless_all_its_new_keys_fit() {
     assert_eq!(shard.leader.counter(&shard.state, key(7), shard.now), Some(integer(1, None)));
     write(&mut shard, None, 7..10, Some(integer(2, None))).expect("two new keys fit");
 
-    // Nothing is evicted, and buckets share the cap.
+    // Nothing is evicted, and limits keep their half.
     shard.commit();
     shard.set_limit(LimitId(0), Algorithm::TokenBucket(Pace::new(1, SECOND, 5).expect("a valid pace")));
     shard.crash();
     assert_eq!((idle(&mut shard, 100), shard.options.budget.held()), (0, 10));
-    assert_eq!(shard.decide(one_unit(key(99))).0, Decision::Refused(Refusal::NoRoom));
+    assert_eq!(admitted_users(&mut shard), 10);
     write(&mut shard, None, 0..10, Some(integer(3, None))).expect("existing keys need no capacity");
+}
+
+#[test]
+fn at_the_memory_cap_a_hash_changes_its_numbers_but_gains_no_field() {
+    let hash = |name: &[u8], number| {
+        let fields = [(FieldName::from(name), Number::Integer(number))];
+        Some(Counter { value: CounterValue::Hash(fields.into()), expires_ms: None })
+    };
+    let mut shard = shard(10);
+    write(&mut shard, None, 0..10, hash(b"a", 1)).expect("it fits");
+    assert_eq!(write(&mut shard, None, 0..1, hash(b"a", 2)), Ok(()));
+    assert_eq!(write(&mut shard, None, 0..1, hash(b"b", 2)), Err(CounterRefusal::NoRoom));
+}
+
+/// Returns the number of new users that get a bucket.
+fn admitted_users(shard: &mut Shard) -> usize {
+    (100..200).take_while(|user| matches!(shard.decide(one_unit(key(*user))).0, Decision::Admitted(..))).count()
+}
+
+#[test]
+fn limits_keep_their_half_when_a_node_takes_over_more_counters_than_it_may_create() {
+    let mut shard = shard(50);
+    write(&mut shard, None, 0..50, Some(integer(1, None))).expect("it fits");
+    shard.commit();
+    shard.set_limit(LimitId(0), Algorithm::TokenBucket(Pace::new(1, SECOND, 5).expect("a valid pace")));
+    shard.options.budget = Budget::new(20);
+    shard.crash();
+    idle(&mut shard, 100);
+    assert!(shard.options.budget.is_full() && !shard.options.budget.is_nearly_full_for_limits());
+    assert_eq!(admitted_users(&mut shard), 10);
+}
+
+#[test]
+fn a_scan_in_parts_deletes_what_its_filter_selects_although_leaders_change() {
+    let mut shard = shard(u64::MAX);
+    let spread = |number: u128| Key::from_bits(number.wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835));
+    let kinds = [(0, None), (0, Some(i64::MAX)), (0, Some(900_000)), (1, None), (Database::HTTP.0, None)];
+    for ((database, expires_ms), first) in kinds.into_iter().zip((1..).step_by(9_000)) {
+        let writes =
+            Vec::from_iter((first..first + 9_000).map(|number| (spread(number), Some(integer(1, expires_ms)))));
+        shard.leader.write_counters(&shard.state, shard.now, None, Database(database), &writes).expect("they fit");
+        shard.commit();
+    }
+
+    let mut delete = |database, outlives_ms| {
+        let (mut next, mut parts, mut total, mut deleted) = (Some(0), 0, 0, 0);
+        while let Some(position) = next {
+            let scan =
+                shard.leader.scan_counters(&shard.state, shard.now, CounterFilter { database, outlives_ms }, position);
+            let writes: Vec<_> = scan.selected.iter().map(|(key, _)| (*key, None)).collect();
+            assert!(writes.len() <= 8_192);
+            shard.leader.write_counters(&shard.state, shard.now, None, Database(0), &writes).expect("they fit");
+            shard.commit();
+            shard.state = decoded(&encoded(&shard.state));
+            shard.crash();
+            (next, parts, total, deleted) = (scan.next, parts + 1, total + scan.total, deleted + writes.len());
+        }
+        assert!((2..=8).contains(&parts), "{parts}");
+        (total, deleted)
+    };
+    assert_eq!(delete(Some(Database(0)), Some(1_000_000)), (27_000, 18_000));
+    assert_eq!(delete(None, None), (18_000, 18_000));
+    assert_eq!(delete(Some(Database::HTTP), None), (9_000, 9_000));
+    assert_eq!(shard.state.granted_buckets(), 0);
 }
 
 #[test]
@@ -266,7 +349,7 @@ fn a_tenants_share_outlasts_leaders_until_its_counters_are_deleted_or_expire() {
 #[test]
 fn expired_counters_leave_an_idle_shard_and_live_ones_cause_no_commits() {
     let mut shard = shard(u64::MAX);
-    let decimal = Counter { number: Number::parse(b"0.5").expect("a decimal"), expires_ms: Some(6_000) };
+    let decimal = Counter::new(Number::parse(b"0.5").expect("a decimal"), Some(6_000));
     for (keys, counter) in
         [(0..2_000, integer(1, None)), (2_000..2_500, integer(1, Some(6_000))), (2_500..2_700, decimal)]
     {

@@ -83,6 +83,7 @@ from tollgate.models import (
     ProviderKind,
     ProviderLimitsDocument,
     ProviderList,
+    PruneCountersAnswer,
     QueueAnswer,
     QueueList,
     QueueQuota,
@@ -1163,6 +1164,31 @@ def reconcile_bucket(
 def busiest_counters() -> Call[CounterList]:
     """Lists the busiest counters of the whole cluster, with their values."""
     return Call("GET", "/v1/counters", CounterList, idempotent=True, takes_ms=5_000)
+
+
+def prune_counters(
+    *,
+    database: Optional[int] = None,
+    dry_run: Optional[bool] = None,
+    http: Optional[bool] = None,
+    outlives_ms: Optional[int] = None,
+) -> Call[PruneCountersAnswer]:
+    """Deletes the counters that never expire, or only after a long time.
+
+    Args:
+        database: Selects one database of the Redis protocol, from 0 to 15, instead of all.
+        dry_run: Only counts the selected counters.
+        http: Selects the counters of `POST /v1/counters` instead of those of the Redis protocol.
+        outlives_ms: Selects the counters that have more milliseconds left than this, and those without an
+            expiry. Defaults to 750 days.
+    """
+    return Call(
+        "POST",
+        "/v1/counters/prune",
+        PruneCountersAnswer,
+        body=present({"database": database, "dry_run": dry_run, "http": http, "outlives_ms": outlives_ms}),
+        takes_ms=120_000,
+    )
 
 
 def counter(

@@ -187,6 +187,7 @@ class Client(BaseClient):
     busiest_counters = _method(calls.busiest_counters)
     counter = _method(calls.counter)
     delete_counter = _method(calls.delete_counter)
+    prune_counters = _method(calls.prune_counters)
     correct_bucket = _method(calls.correct_bucket)
     grant_credits = _method(calls.grant_credits)
     reconcile_bucket = _method(calls.reconcile_bucket)

@@ -1097,7 +1097,7 @@ class DoctorCheck:
     #: The problems, worst first.
     findings: list[DoctorFinding]
     #: `nodes`, `clocks`, `disks`, `sync`, `network`, `versions`, `placement`, `certificates`, `access`, `receivers`,
-    #: `proxies`, `redis_clients`, `limits`, `master_key` or `backups`.
+    #: `proxies`, `redis_clients`, `counters`, `limits`, `master_key` or `backups`.
     name: str
     #: The worst status of the findings, or `ok` if there are none.
     status: DoctorStatus
@@ -2560,6 +2560,33 @@ class ProviderPrice:
     provider: str
     #: The provider field that holds the entry: `prices` or `models`.
     source: str
+
+
+@dataclass(frozen=True)
+class PruneCountersAnswer:
+    """The counters that were deleted, or that a dry run has selected."""
+
+    #: How many of those had no expiry.
+    permanent: int
+    #: Number of selected counters.
+    selected: int
+    #: Number of counters that the selected databases held.
+    total: int
+
+
+@dataclass(frozen=True)
+class PruneCountersRequest:
+    """Selects the counters to delete."""
+
+    #: Selects one database of the Redis protocol, from 0 to 15, instead of all.
+    database: Optional[int] = None
+    #: Only counts the selected counters.
+    dry_run: Optional[bool] = None
+    #: Selects the counters of `POST /v1/counters` instead of those of the Redis protocol.
+    http: Optional[bool] = None
+    #: Selects the counters that have more milliseconds left than this, and those without an expiry. Defaults to 750
+    #: days.
+    outlives_ms: Optional[int] = None
 
 
 @dataclass(frozen=True)

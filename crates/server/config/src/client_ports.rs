@@ -43,7 +43,7 @@ impl Config {
 }
 
 impl Auth {
-    /// Returns the scopes that this setting opens on the `rls` or `resp` port, which serve only `acquire`. Returns
+    /// Returns the scopes that this setting opens on the `rls` or `resp` port: at most `acquire`. Returns
     /// `None` if it is omitted.
     pub fn of_port(self) -> Option<Scopes> {
         let Self::Anonymous(scopes) = self else { return None };

@@ -118,8 +118,7 @@ async fn run(config: Config, on_start: Option<OnStart<'_>>) -> Result<(), ServeE
     let (storage, stored) = data_directory::open(&config).await?;
     let claim = stored.as_ref().and_then(|stored| Claim::of(&config, stored));
     let environment = environment(storage, &clock, &telemetry, &alerting);
-    let config_state = ConfigState::new(&config.data);
-    let entropy = Arc::clone(&environment.entropy);
+    let (config_state, entropy) = (ConfigState::new(&config.data), Arc::clone(&environment.entropy));
 
     let (api, apis) = watch::channel(Api::starting_with(console(&config), "loading its data"));
     let _admin_socket = serve_operator(&config, apis.clone());

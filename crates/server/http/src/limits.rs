@@ -9,6 +9,7 @@ pub(crate) mod bucket_list;
 pub(crate) mod buckets;
 pub(crate) mod corrections;
 pub(crate) mod counter_admin;
+pub(crate) mod counter_pruning;
 mod counter_query;
 pub(crate) mod counters;
 pub(crate) mod deciding;

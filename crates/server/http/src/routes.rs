@@ -16,8 +16,8 @@ use crate::cluster_stats::{history, lanes, overview};
 use crate::console::session;
 use crate::erased::{documented, erased};
 use crate::limits::{
-    acquire, activity, batches, bucket_list, buckets, corrections, counter_admin, counters, definitions, explain, mode,
-    pipeline, replay, review, search, settle, size_bounds, stats, sync, usage,
+    acquire, activity, batches, bucket_list, buckets, corrections, counter_admin, counter_pruning, counters,
+    definitions, explain, mode, pipeline, replay, review, search, settle, size_bounds, stats, sync, usage,
 };
 use crate::llm::call_paths::missing_root;
 use crate::llm::{budget, keys, neutral_call, prices, programs, providers, spend, stats as llm_stats};
@@ -64,6 +64,7 @@ documented! {
         post "/v1/buckets/{limit}/credits" => corrections::grant_credits,
         post "/v1/buckets/{limit}/reconcile" => corrections::reconcile,
         get "/v1/counters" => counter_admin::list,
+        post "/v1/counters/prune" => counter_pruning::post,
         get "/v1/counter" => counter_admin::get,
         delete "/v1/counter" => counter_admin::delete,
         get "/v1/usage/{limit}" => usage::get,

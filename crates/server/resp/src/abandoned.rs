@@ -5,6 +5,8 @@
 //!
 //! The client gets no further replies. One that still reads, as ioredis does, then repeats its commands on a new connection.
 
+use std::ops::ControlFlow;
+
 use smallvec::SmallVec;
 use tollgate_api_service::{ApiService, NotDecided};
 use tollgate_counters::{Call, Operation, Syntax};
@@ -12,7 +14,6 @@ use tollgate_node::AcquireError;
 
 use crate::command::Command;
 use crate::counting::{Counting, concurrently};
-use crate::executor::Close;
 use crate::frames::{Frames, Pending};
 use crate::plan::Plan;
 use crate::replies::Replies;
@@ -71,18 +72,17 @@ async fn run_expiries(api_service: &ApiService, session: &Session<'_>, names: &[
 
 /// Takes the next command of an abandoned connection, and runs it only if it sets an expiry.
 ///
-/// # Errors
-/// Ends the connection if the later expiries may be for other keys, or if the earlier ones have taken too long.
+/// Breaks, so that the connection ends, if the later expiries may be for other keys, or if the earlier ones have taken too long.
 pub(crate) async fn skip<'a>(
     api_service: &'a ApiService,
     session: &mut Session<'a>,
     transaction: &mut Option<Transaction<'a>>,
     pending: &mut Pending<'_>,
-) -> Result<(), Close> {
-    let Some(frame) = pending.next() else { return Ok(()) };
+) -> ControlFlow<()> {
+    let Some(frame) = pending.next() else { return ControlFlow::Continue(()) };
     if session.authorize().is_err() || session.departure.abandoned_for() >= api_service.node().router().max_count_wait()
     {
-        return Err(Close::Normal);
+        return ControlFlow::Break(());
     }
 
     match Command::parse(&mut frame.clone()) {
@@ -95,8 +95,8 @@ pub(crate) async fn skip<'a>(
         }
         Ok(Command::Multi) => *transaction = Some(Transaction::new(api_service.in_flight())),
         Ok(Command::Exec | Command::Discard) => *transaction = None,
-        Ok(Command::Select | Command::Auth | Command::Hello | Command::Quit) => return Err(Close::Normal),
+        Ok(Command::Select | Command::Auth | Command::Hello | Command::Quit) => return ControlFlow::Break(()),
         Ok(_) | Err(_) => {}
     }
-    Ok(())
+    ControlFlow::Continue(())
 }

@@ -63,3 +63,8 @@ pub(crate) fn unknown_subcommand(word: &[u8], supported: &str) -> CommandError {
     let word = shown(word);
     CommandError::unsupported(format!("unknown subcommand '{word}' or wrong arguments; supported: {supported}"))
 }
+
+/// Returns whether the words are the optional `SYNC` or `ASYNC` of a command that flushes.
+pub(crate) fn is_flush_mode(mut words: Words<'_>) -> bool {
+    words.len() <= 1 && words.all(|mode| matches!(Keyword::new(mode).as_bytes(), b"sync" | b"async"))
+}

@@ -1,6 +1,6 @@
 //! The table of supported commands.
 
-use tollgate_counters::{COUNTER_COMMANDS, CounterCommand};
+use tollgate_counters::{COUNTER_COMMANDS, CounterCommand, alternative};
 
 use crate::arguments::shown;
 use crate::error::CommandError;
@@ -23,6 +23,8 @@ pub(crate) enum Command {
         is_read_only: bool,
     },
     Script,
+    FlushDatabase,
+    FlushAll,
     Ping,
     Echo,
     Quit,
@@ -61,7 +63,7 @@ const fn spec(command: Command, name: &'static str, arity: i64, summary: &'stati
 }
 
 /// The commands other than [`COUNTER_COMMANDS`], the most frequent first.
-static COMMANDS: [CommandSpec; 31] = [
+static COMMANDS: [CommandSpec; 33] = [
     spec(Command::Increx, "increx", -2, "Increments a window counter up to a bound."),
     spec(Command::CellThrottle, "cl.throttle", -1, "Charges a token bucket, as redis-cell does."),
     spec(Command::Throttle, "throttle", -5, "Charges a token bucket, as throttlecrab does."),
@@ -74,6 +76,8 @@ static COMMANDS: [CommandSpec; 31] = [
     spec(Command::Eval { is_by_hash: true, is_read_only: true }, "evalsha_ro", -3, "Runs a loaded script that reads."),
     spec(Command::Eval { is_by_hash: false, is_read_only: true }, "eval_ro", -3, "Runs a script that reads."),
     spec(Command::Script, "script", -2, "Loads or finds scripts."),
+    spec(Command::FlushDatabase, "flushdb", -1, "Deletes all counters of the selected database."),
+    spec(Command::FlushAll, "flushall", -1, "Deletes the counters of all databases."),
     spec(Command::Ping, "ping", -1, "Tests the connection."),
     spec(Command::Echo, "echo", 2, "Returns its argument."),
     spec(Command::Quit, "quit", -1, "Closes the connection."),
@@ -185,10 +189,13 @@ fn unknown_command(name: &[u8], mut arguments: Words<'_>) -> CommandError {
     let (name, argument) = (shown(name), shown(arguments.next().unwrap_or_default()).to_lowercase());
     let error = match name.to_lowercase().as_str() {
         "cluster" | "readonly" | "readwrite" => CommandError::unsupported("This instance has cluster support disabled"),
-        _ => CommandError::unsupported(format!(
-            "unknown command '{name}': Tollgate stores only numbers, and supports GET, MGET, SET, INCR, DECR, EXPIRE, \
-             TTL, EXISTS, DEL and their variants, MULTI, EVAL, INCREX, CL.THROTTLE, THROTTLE and TG.*; see COMMAND DOCS"
-        )),
+        _ => {
+            let advice = alternative(name.as_bytes()).unwrap_or(
+                "Tollgate stores only numbers, and supports GET, MGET, SET, INCR, DECR, EXPIRE, TTL, EXISTS, DEL, HSET, \
+                 HGET and their variants, MULTI, EVAL, INCREX, CL.THROTTLE, THROTTLE and TG.*; see COMMAND DOCS",
+            );
+            CommandError::unsupported(format!("unknown command '{name}': {advice}"))
+        }
     };
     if INSPECTIONS.iter().any(|inspection| name.eq_ignore_ascii_case(inspection)) {
         return CommandError { rejection: None, ..error };

@@ -7,7 +7,7 @@ use futures::future::{BoxFuture, join_all};
 use smallvec::SmallVec;
 use tollgate_api_service::{ApiService, HeldBytes, NotDecided, RejectionReason};
 use tollgate_counters::{Reply, Syntax};
-use tollgate_node::Attempt;
+use tollgate_node::{AcquireError, Attempt};
 use tollgate_scripts::Digest;
 use tollgate_telemetry::{Front, FrontError};
 
@@ -159,7 +159,9 @@ impl<'a> Counting<'a> {
                 Source::Part => parts.next().expect("each part has a reply"),
                 Source::Sum(count) => parts.by_ref().take(count).reduce(add).expect("the command has a key"),
                 Source::List(count) => {
-                    let values: PartReplies = parts.by_ref().take(count).collect();
+                    // `GET` fails only on a hash, for which `MGET` returns null.
+                    let value = |reply| if let Reply::Error(_) = reply { Reply::Null } else { reply };
+                    let values: PartReplies = parts.by_ref().take(count).map(|part| part.map(value)).collect();
                     values.into_iter().collect::<Result<_, _>>().map(Reply::Array)
                 }
             };
@@ -241,13 +243,27 @@ async fn run_step(api_service: &ApiService, session: &Session<'_>, step: &mut St
         // A `DEL` fails only on a window of `INCREX`, and then no call has run.
         (Ok(replies), Some((delete, calls))) if matches!(replies.get(delete), Some(Reply::Error(_))) => calls,
         (Ok(replies), _) => return StepReplies(replies.into_iter(), None),
-        (Err(error), _) => return StepReplies(Vec::new().into_iter(), Some(error.into())),
+        (Err(error), _) => return StepReplies(Vec::new().into_iter(), Some(step_error(error))),
     };
 
     let mut replies = Vec::new();
     let done: Result<(), NotDecided> =
         Box::pin(windows::run(api_service, &is_abandoned, space, &step.names, &calls, &mut replies)).await;
-    StepReplies(replies.into_iter(), done.err().map(Into::into))
+    StepReplies(replies.into_iter(), done.err().map(step_error))
+}
+
+#[cold]
+fn step_error(error: NotDecided) -> CommandError {
+    match error {
+        // Redis would have run the step.
+        NotDecided::Invalid(error) => CommandError::unsupported(error),
+        NotDecided::Refused(AcquireError::NoRoom) => CommandError::unavailable(
+            &"no capacity for a new counter: counters can take half of max_buckets and max_memory, and \
+              `tollgate counters prune` deletes leaked ones",
+        )
+        .reported_as(RejectionReason::NoRoom),
+        error => error.into(),
+    }
 }
 
 /// Adds two replies to `EXISTS` or `DEL`. The first error prevails.
@@ -258,7 +274,7 @@ fn add(sum: Result<Reply, CommandError>, next: Result<Reply, CommandError>) -> R
     })
 }
 
-/// Converts an error reply. The operator is told of those that Redis would not have sent.
+/// Converts an error reply. The operator is told of those that a retry cannot fix, and that a library may hide.
 #[cold]
 fn reply_error(message: String) -> CommandError {
     let rejection = match message.split(' ').next() {

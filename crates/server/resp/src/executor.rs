@@ -8,6 +8,7 @@ use futures::future::BoxFuture;
 use tokio::io::AsyncWriteExt;
 use tokio::time::Instant;
 use tollgate_api_service::{ApiService, Permissions, RejectionReason, unless_revoked};
+use tollgate_limiter::Database;
 use tollgate_listener::{ClientIo, KeepIdle, SharedStream, attend_decision};
 use tollgate_telemetry::Front;
 
@@ -16,6 +17,7 @@ use crate::batch::{Batch, Unbatched};
 use crate::command::{Command, reported_name};
 use crate::counting::Counting;
 use crate::error::CommandError;
+use crate::flush::flush;
 use crate::frames::{Frames, Pending, TOO_MANY_BYTES, TOO_MANY_WORDS, Words};
 use crate::replies::Replies;
 use crate::sentinel::{NoMaster, SentinelClient};
@@ -142,7 +144,9 @@ impl<'a> Executor<'a> {
     async fn run_next(&mut self, pending: &mut Pending<'_>) -> Result<(), Close> {
         let (api_service, count, now) = (self.api_service, pending.len(), Instant::now());
         if !self.session.departure.begin_command(now) {
-            return Box::pin(abandoned::skip(api_service, &mut self.session, &mut self.transaction, pending)).await;
+            let skipped =
+                Box::pin(abandoned::skip(api_service, &mut self.session, &mut self.transaction, pending)).await;
+            return skipped.continue_value().ok_or(Close::Normal);
         }
 
         let (frame, done) = match self.session.authorize() {
@@ -285,6 +289,10 @@ impl<'a> Executor<'a> {
         match command {
             Command::Settle => settle(self.api_service, words, replies).await?,
             Command::Script => self.session.scripts.serve(self.session.tenant(), words, replies).await?,
+            Command::FlushDatabase | Command::FlushAll => {
+                let database = (command == Command::FlushDatabase).then_some(Database(self.session.database));
+                flush(self.api_service, &self.session, database, words, replies).await?;
+            }
             Command::Auth => self.session.auth(words, replies)?,
             Command::Hello => self.session.hello(words, replies)?,
             Command::Client => self.session.client(words, replies)?,

@@ -1,5 +1,6 @@
 //! The stateless commands that clients and tools send to inspect a server.
 
+use tollgate_api_service::DATABASES;
 use tollgate_counters::{Reply, Syntax};
 
 use crate::arguments::{Keyword, unknown_subcommand};
@@ -7,7 +8,6 @@ use crate::command::{Command, CommandSpec};
 use crate::error::CommandError;
 use crate::frames::Words;
 use crate::replies::Replies;
-use crate::session::DATABASES;
 
 /// The Redis version that introduced `INCREX`. Clients enable features by it.
 pub(crate) const REDIS_VERSION: &str = "8.8.0";

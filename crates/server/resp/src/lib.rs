@@ -16,6 +16,7 @@ mod counting;
 mod departure;
 mod error;
 mod executor;
+mod flush;
 mod frames;
 mod increx;
 mod introspection;

@@ -7,7 +7,7 @@ use tollgate_limiter::TenantId;
 use tollgate_scripts::Digest;
 use tollgate_telemetry::FrontError;
 
-use crate::arguments::{Keyword, integer, shown};
+use crate::arguments::{Keyword, integer, is_flush_mode, shown};
 use crate::error::CommandError;
 use crate::frames::Words;
 use crate::replies::Replies;
@@ -79,8 +79,8 @@ impl Scripts {
                 }
                 replies.integers(&found);
             }
-            (b"flush", count) => {
-                if count > 1 || !words.all(|mode| matches!(Keyword::new(mode).as_bytes(), b"sync" | b"async")) {
+            (b"flush", _) => {
+                if !is_flush_mode(words) {
                     return Err(CommandError::invalid("SCRIPT FLUSH only support SYNC|ASYNC option"));
                 }
                 store.flush(tenant).await;

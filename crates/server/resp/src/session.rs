@@ -4,13 +4,15 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use tokio::time::Instant;
-use tollgate_api_service::{AccessError, ApiService, Caller, Permissions, RedisClient, RejectionReason};
+use tollgate_api_service::{AccessError, ApiService, Caller, DATABASES, Permissions, RedisClient, RejectionReason};
 use tollgate_auth::{Credential, Scope, Scopes};
 use tollgate_limiter::TenantId;
 use tollgate_listener::KeepIdle;
+use tollgate_node::Author;
 use tollgate_telemetry::FrontError;
 
 use crate::arguments::{Keyword, integer, shown, unknown_subcommand};
+use crate::command::CommandSpec;
 use crate::departure::Departure;
 use crate::error::CommandError;
 use crate::frames::Words;
@@ -22,9 +24,6 @@ use crate::scripts::Scripts;
 
 /// Maximum length of a client's name and of its library's, which the connection stores.
 const MAX_NAME_BYTES: usize = 1_024;
-
-/// Number of key spaces that `SELECT` offers each caller, as in Redis's default configuration.
-pub(crate) const DATABASES: u8 = 16;
 
 /// The caller on one connection.
 pub(crate) struct Session<'a> {
@@ -40,7 +39,7 @@ pub(crate) struct Session<'a> {
     identity: Identity,
     /// The name of the last valid token.
     token_name: Option<String>,
-    database: u8,
+    pub(crate) database: u8,
     /// The buckets of the current identity and database.
     pub(crate) buckets: KeyedBuckets,
     /// Checks that the identity is still authorized. `None` if the client has yet to authenticate.
@@ -108,13 +107,19 @@ impl<'a> Session<'a> {
 
     /// Checks that `permissions` still holds.
     pub(crate) fn confirm(&self, permissions: &Permissions) -> Result<(), AccessError> {
+        self.api_service.confirm_on_port(self.anonymous, permissions, self.caller(), Scope::Acquire)
+    }
+
+    /// Checks that the caller may change the counters of all tenants, and returns its name for the audit log.
+    pub(crate) fn authorize_admin(&self) -> Result<Author, AccessError> {
+        let permissions = self.api_service.authorize_on_port(self.anonymous, self.caller(), Scope::Admin)?;
+        self.api_service.check_contact(self.caller())?;
+        Ok(permissions.author(self.caller()))
+    }
+
+    fn caller(&self) -> Caller<'_> {
         let credential = if let Identity::Token(credential) = &self.identity { Some(&**credential) } else { None };
-        self.api_service.confirm_on_port(
-            self.anonymous,
-            permissions,
-            Caller::Client { credential, address: self.address },
-            Scope::Acquire,
-        )
+        Caller::Client { credential, address: self.address }
     }
 
     /// Writes the error for a command, and reports it to the operator if the client may now be admitting everything.
@@ -132,7 +137,14 @@ impl<'a> Session<'a> {
     /// Reports a command to the operator, with what is known of its client.
     pub(crate) fn report(&self, command: &[u8], reason: RejectionReason) {
         let token = self.token_name.as_deref();
-        let client = RedisClient { address: self.address, name: &self.name, lib_name: &self.lib_name, token };
+        let mut client = RedisClient { address: self.address, name: &self.name, lib_name: &self.lib_name, token };
+        let mut command = command;
+        // Anyone who reaches the port can raise these alerts, so they must not carry text of that client's choice.
+        if reason.needs_no_token() && token.is_none() {
+            (client.name, client.lib_name) = (b"", b"");
+            let name = command.split(|byte| *byte == b' ').next().unwrap_or_default();
+            command = CommandSpec::find(name).map_or("unknown", |spec| spec.name).as_bytes();
+        }
         self.api_service.report_rejected(&shown(command), reason, &client);
     }
 

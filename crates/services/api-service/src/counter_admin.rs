@@ -4,9 +4,10 @@
 
 use tokio::time::Instant;
 use tollgate_api::CounterField;
-use tollgate_counters::{Call, CounterStep, Operation, Reply, StepKey};
+use tollgate_counters::{Call, CounterStep, HashOperation, Operation, Reply, StepKey};
+use tollgate_limiter::Database;
 use tollgate_node::{AcquireError, KeyedBucket};
-use tollgate_telemetry::{CounterAddress, ShownCounter};
+use tollgate_telemetry::{CounterAddress, ShownCounter, escape_counter_name};
 
 use crate::{ApiService, KeySpace, KeyedKind, Permissions};
 
@@ -38,15 +39,20 @@ impl ApiService {
         address: CounterAddress,
         until: Instant,
     ) -> Result<Option<CounterContents>, AcquireError> {
-        let replies = self.run_at(address, [Operation::get(0), Operation::ttl_ms(0)], until).await?;
-        Ok(match replies.as_slice() {
-            [Reply::Bulk(value), Reply::Integer(ttl_ms)] => Some(CounterContents {
-                value: Some(String::from_utf8_lossy(value).into_owned()),
-                fields: None,
-                ttl_ms: u64::try_from(*ttl_ms).ok(),
-            }),
-            _ => None,
-        })
+        let read = |operation| self.run_at(address, [operation, Operation::ttl_ms(0)], until);
+        let mut replies = read(Operation::get(0)).await?;
+        // `GET` fails only on a hash. A leader of the previous release has none, and could not run `HGETALL`.
+        if let [Reply::Error(_), _] = replies.as_slice() {
+            replies = read(Operation::Hash(0, HashOperation::GetAll)).await?;
+        }
+
+        let [value, Reply::Integer(ttl_ms @ -1..)] = replies.as_slice() else { return Ok(None) };
+        let text = |reply: &Reply| if let Reply::Bulk(bytes) = reply { Some(escape_counter_name(bytes)) } else { None };
+        let field = |[name, value]: &[Reply; 2]| {
+            Some(CounterField { name: tollgate_text::hide_credential(&text(name)?).into_owned(), value: text(value)? })
+        };
+        let fields = if let Reply::Map(pairs) = value { pairs.as_chunks().0.iter().map(field).collect() } else { None };
+        Ok(Some(CounterContents { value: text(value), fields, ttl_ms: u64::try_from(*ttl_ms).ok() }))
     }
 
     /// Deletes a counter, and records that in the audit log. Returns `false` if it did not exist.
@@ -81,7 +87,12 @@ impl ApiService {
         let is_tagged = address.key != window_of(address).id();
         let distant_window = if is_tagged { self.open_window(address.name_hash, until.into()).await? } else { None };
         let keys = vec![StepKey { key: address.key, distant_window }];
-        let step = CounterStep { keys, tenant: None, calls: operations.map(Call::Command).into() };
+        let step = CounterStep {
+            keys,
+            tenant: None,
+            database: Database::default(),
+            calls: operations.map(Call::Command).into(),
+        };
         self.node.router().count(step, until.into()).await
     }
 }

@@ -27,7 +27,7 @@ impl ApiService {
                 }
                 Call::Script(call) => call.keys.iter().for_each(|(_, position)| record(*position)),
                 // Its name is a hash, so the caller records its endpoint and labels.
-                Call::Tally(_) => {}
+                Call::Tally(_) | Call::Scan(_) => {}
             }
         }
     }
@@ -43,7 +43,7 @@ impl KeySpace {
 
     fn write_redis_key(&self, key: &[u8], slot: &mut CounterName) {
         self.write_address(key, slot);
-        slot.set_redis_key(self.partition, key);
+        slot.set_redis_key(self.database.0, key);
     }
 }
 

@@ -6,7 +6,7 @@
 use futures::future::try_join_all;
 use tokio::time::Instant;
 use tollgate_api::FieldError;
-use tollgate_counters::{Call, CounterStep, Operation, Reply, StepKey, Window};
+use tollgate_counters::{Call, CounterStep, NEEDS_UPGRADE, Operation, Reply, StepKey, Window};
 use tollgate_limiter::Key;
 use tollgate_node::{AcquireError, IsAbandoned, Wait, encoded_bytes, turns};
 
@@ -79,6 +79,9 @@ impl ApiService {
         names: &[&[u8]],
         calls: Vec<Call>,
     ) -> Result<Vec<Reply>, NotDecided> {
+        if calls.iter().any(Call::is_new) && !self.node.is_finalized() {
+            return Err(FieldError::new("command", NEEDS_UPGRADE).into());
+        }
         let step = self.check(step(space, names, calls))?;
         self.record_commands(space, names, &step);
         let started = Instant::now();
@@ -101,9 +104,9 @@ impl ApiService {
         if !matches!(self.read_usage(space, KeyedKind::Counter, name, until.into()).await, Ok(None)) {
             return false;
         }
-        let Ok(step) = step(space, &[name], vec![Call::Command(Operation::Get(0))]) else { return false };
+        let Ok(step) = step(space, &[name], vec![Call::Command(Operation::exists(0))]) else { return false };
         let replies = self.node.router().count(step, until.into()).await;
-        matches!(replies.as_deref(), Ok([Reply::Bulk(_)]))
+        matches!(replies.as_deref(), Ok([Reply::Integer(1)]))
     }
 
     async fn run_step(
@@ -145,7 +148,7 @@ fn step(space: &KeySpace, names: &[&[u8]], calls: Vec<Call>) -> Result<CounterSt
     }
 
     let keys = names.iter().map(|name| StepKey { key: space.counter_key(name), distant_window: None }).collect();
-    let step = CounterStep { keys, tenant: space.tenant, calls };
+    let step = CounterStep { keys, tenant: space.tenant, database: space.database, calls };
     if encoded_bytes(&step) > MAX_STEP_BYTES {
         return Err(FieldError::new("commands", format!("must not exceed {MAX_STEP_BYTES} bytes with their scripts")));
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tollgate_api::FieldError;
 use tollgate_auth::Token;
-use tollgate_limiter::{Costs, Limit, TenantId};
+use tollgate_limiter::{Costs, Database, Limit, TenantId};
 use tollgate_node::{InlineLimit, KeyedBucket, Request};
 
 use crate::{ApiService, NotDecided, Permissions};
@@ -25,10 +25,11 @@ const PARTITION_CONTEXT: &str = "tollgate key space partition 1";
 pub struct KeySpace {
     namespace: &'static str,
     pub(crate) prefix: Box<str>,
-    /// The caller's token, and the number of the partition. Reports need them, and `hash_key` does not reveal them.
+    /// The caller's token. Reports need it, and `hash_key` does not reveal it.
     pub(crate) token: Option<Arc<Token>>,
-    pub(crate) partition: u8,
     pub(crate) tenant: Option<TenantId>,
+    /// The number of the partition, or [`Database::HTTP`].
+    pub(crate) database: Database,
     hash_key: [u8; blake3::KEY_LEN],
 }
 
@@ -50,8 +51,8 @@ impl KeySpace {
         for part in [HASH_CONTEXT, namespace, prefix].into_iter().chain(labels) {
             hasher.update(&(part.len() as u64).to_le_bytes()).update(part.as_bytes());
         }
-        let (token, tenant) = (permissions.shared_token(), permissions.tenant());
-        Self { namespace, prefix: prefix.into(), token, partition: 0, tenant, hash_key: hasher.finalize().into() }
+        let (token, tenant, hash_key) = (permissions.shared_token(), permissions.tenant(), hasher.finalize().into());
+        Self { namespace, prefix: prefix.into(), token, tenant, database: Database::default(), hash_key }
     }
 
     /// Returns the tenant of the caller, if its token is bound.
@@ -66,7 +67,13 @@ impl KeySpace {
             return self;
         }
         let mut hasher = blake3::Hasher::new_derive_key(PARTITION_CONTEXT);
-        Self { hash_key: hasher.update(&self.hash_key).update(&[number]).finalize().into(), partition: number, ..self }
+        let hash_key = hasher.update(&self.hash_key).update(&[number]).finalize().into();
+        Self { database: Database(number), hash_key, ..self }
+    }
+
+    /// Marks the counters of this key space as those of the HTTP API, which `FLUSHDB` leaves alone.
+    pub(crate) fn of_http(self) -> Self {
+        Self { database: Database::HTTP, ..self }
     }
 
     /// Names a bucket. A key has one bucket for each kind of algorithm and length of window. Its usage survives any

@@ -9,6 +9,7 @@ mod access;
 mod batches;
 mod counter_admin;
 mod counter_names;
+mod counter_scans;
 mod counting;
 mod explain;
 mod guards;
@@ -53,6 +54,7 @@ pub use access::{AccessControl, AccessError, Caller, Permissions, TOKEN_LABEL, s
 pub use batches::{BatchNotDecided, NotReported};
 pub use counter_admin::{CounterContents, DATABASES, deleted_counter};
 pub use counter_names::redis_counter;
+pub use counter_scans::{CounterCensus, deleted_counters};
 pub use counting::{has_hash_tag, hash_tag};
 pub use import::{ImportError, RedisImport};
 pub use joining::{JoinTokenError, JoinTokens};

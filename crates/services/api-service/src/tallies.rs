@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tollgate_api::{CounterAction, CounterOperation, CountersRequest, FieldError, Labels};
-use tollgate_counters::{Call, Excess, Tallied, Tally};
+use tollgate_counters::{Call, Excess, NEEDS_UPGRADE, Tallied, Tally};
 use tollgate_limiter::{Algorithm, BucketStatus, Costs, Limit, LimitName, Quota, ShardId};
 use tollgate_node::{InlineLimit, LimitVerdict, Request, Verdict, join_all_yielding};
 use tollgate_telemetry::{CounterName, ShownCounter};
@@ -28,7 +28,7 @@ impl ApiService {
     /// Applies a validated and bound request. Each counter takes one step, and the steps run concurrently.
     pub async fn tally(&self, permissions: &Permissions, request: &CountersRequest<'_>) -> Vec<TallyOutcome> {
         // The token's bound labels are among those of each operation.
-        let space = &KeySpace::within(permissions, NAMESPACE, &request.prefix, []);
+        let space = &KeySpace::within(permissions, NAMESPACE, &request.prefix, []).of_http();
         let mut counters = BTreeMap::<_, Vec<usize>>::new();
         for (place, operation) in request.operations.iter().enumerate() {
             let (endpoint, labels) = (&*operation.endpoint, &operation.labels);
@@ -64,8 +64,7 @@ impl ApiService {
         };
         match places.iter().find_map(newer_field) {
             Some((place, field)) if !self.node.is_finalized() => {
-                let problem = "this value needs the new release on every node; finish the upgrade, and check it with \
-                    `tollgate cluster finalize`";
+                let problem = format!("this value {NEEDS_UPGRADE}");
                 Err(FieldError::new(format!("operations[{place}].{field}"), problem).into())
             }
             _ => Ok(()),

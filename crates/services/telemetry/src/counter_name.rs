@@ -100,7 +100,7 @@ fn shown_key(key: &[u8]) -> String {
     for part in key.split(|byte| *byte == b':') {
         let text = String::from_utf8_lossy(part);
         let shown = hide_secret(if part.len() < MIN_SECRET_BYTES { "" } else { &previous }, &text);
-        parts.push(if shown == text { escape(part) } else { shown.into_owned() });
+        parts.push(if shown == text { escape_counter_name(part) } else { shown.into_owned() });
         previous = text;
     }
     parts.join(":")
@@ -114,11 +114,11 @@ fn shown_endpoint(bytes: &[u8]) -> String {
     while let (Some(name), Some(value)) = (parts.next(), parts.next()) {
         shown.extend([" ", name, "=", &redact(endpoint, name, value, true)]);
     }
-    escape(shown.as_bytes())
+    escape_counter_name(shown.as_bytes())
 }
 
 /// A backslash stays as it is unless it would start an escape, because PHP's class names are common in keys.
-fn escape(bytes: &[u8]) -> String {
+pub fn escape_counter_name(bytes: &[u8]) -> String {
     let mut text = String::new();
     let push_escapes = |text: &mut String, bytes: &[u8]| {
         bytes.iter().for_each(|byte| write!(text, "\\x{byte:02x}").expect("writing to a String cannot fail"));
@@ -195,7 +195,7 @@ mod tests {
         fn the_text_of_a_name_restores_its_bytes(
             bytes in prop::collection::vec(prop_oneof![any::<u8>(), prop::sample::select(&br"\x5c"[..])], 0..40),
         ) {
-            let text = escape(&bytes);
+            let text = escape_counter_name(&bytes);
             prop_assert!(!text.contains(char::is_control));
             prop_assert_eq!(unescape_counter_name(&text), bytes);
         }

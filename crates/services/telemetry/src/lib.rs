@@ -83,7 +83,7 @@ pub use cached::Cached;
 pub use client_addresses::ClientAddresses;
 pub use components::BatchOutcome;
 pub use components::ComponentsStatus;
-pub use counter_name::{CounterAddress, CounterName, ShownCounter, unescape_counter_name};
+pub use counter_name::{CounterAddress, CounterName, ShownCounter, escape_counter_name, unescape_counter_name};
 pub use counter_traffic::{CommandWriter, CounterReport, CounterTraffic};
 pub use history::{History, Rolling, Timeline, Window};
 pub use jobs::{JobEvent, JobLoad, JobOutcome};

@@ -31,5 +31,5 @@ hit = {"redis-py": redis_py, "Flask-Limiter": flask_limiter}[library]()
 for _ in sys.stdin:
     try:
         print("allowed" if hit() else "denied", flush=True)
-    except Exception as error:
+    except Exception as error:  # noqa: BLE001 - each library has its own errors
         print(repr(error), flush=True)

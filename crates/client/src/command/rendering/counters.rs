@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tollgate_api::{CounterList, CounterReading, CounterSteps};
+use tollgate_api::{CounterList, CounterReading, CounterSteps, PruneCountersAnswer};
 
 use super::cells::{NOTHING, duration, or_nothing, pairs, printable};
 use super::rendered::{Rendered, done};
@@ -25,6 +25,14 @@ pub(super) fn render(arguments: &CountersArguments, reply: &Reply, is_terminal: 
             Ok((table::render(header, [[value, expires, database, prefix, labels, name]], is_terminal), Verdict::Yes))
         }
         CountersCommand::Delete(counter) => done(reply, &format!("deleted counter {}", printable(counter.selector()))),
+        CountersCommand::Prune(arguments) => {
+            let PruneCountersAnswer { total, selected, permanent } = reply.answer()?;
+            let verb = if arguments.dry_run { "would delete" } else { "deleted" };
+            Ok((
+                format!("{verb} {selected} of {total} counters, {permanent} of them without an expiry\n"),
+                Verdict::Yes,
+            ))
+        }
     }
 }
 

@@ -1,10 +1,11 @@
-//! A step on counters, whose counts cannot be negative and whose lifetimes cannot double.
+//! A step on counters, which has no database, hashes or scans. Its counts cannot be negative, and its lifetimes cannot
+//! double.
 
 use serde::{Deserialize, Serialize};
 use tollgate_counters::{
     Call as LiveCall, CounterStep as LiveCounterStep, Excess, Operation, ScriptCall, StepKey, Tally as LiveTally,
 };
-use tollgate_limiter::TenantId;
+use tollgate_limiter::{Database, TenantId};
 
 use crate::frozen::Frozen;
 
@@ -15,7 +16,25 @@ pub(super) struct CounterStep {
     calls: Vec<Call>,
 }
 
-frozen_struct!(CounterStep => LiveCounterStep, same { keys, tenant } frozen { calls });
+impl Frozen for CounterStep {
+    type Live = LiveCounterStep;
+
+    fn up(self) -> Option<LiveCounterStep> {
+        Some(LiveCounterStep {
+            keys: self.keys,
+            tenant: self.tenant,
+            database: Database::default(),
+            calls: self.calls.up()?,
+        })
+    }
+
+    fn down(LiveCounterStep { keys, tenant, calls, .. }: LiveCounterStep) -> Option<Self> {
+        if calls.iter().any(LiveCall::is_new) {
+            return None;
+        }
+        Some(Self { keys, tenant, calls: Frozen::down(calls)? })
+    }
+}
 
 #[derive(Deserialize, Serialize)]
 enum Call {
@@ -32,6 +51,7 @@ frozen_enum! {
     }
     down {
         LiveCall::Tally(tally) => Call::Tally(Frozen::down(tally)?),
+        LiveCall::Scan(_) => return None,
     }
 }
 

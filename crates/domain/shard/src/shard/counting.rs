@@ -6,10 +6,11 @@
 //! - Its replies wait for an entry that was proposed after it ran, even if it only reads.
 //! - A step that fails immediately has changed nothing. Any other is never undone.
 //! - A key with an open window of `INCREX` gets no counter.
+//! - Until the cluster version has risen, only numbers are stored, and all in database 0.
 
 use smallvec::SmallVec;
-use tollgate_counters::{CounterStep, Slot, StepClock, StepKey, Window};
-use tollgate_limiter::{ClockReading, Counter, CounterRefusal, Key, Planted, ShardTime, State};
+use tollgate_counters::{Call, CounterStep, NEEDS_UPGRADE, Reply, Scan, Slot, StepClock, StepKey, Window};
+use tollgate_limiter::{ClockReading, Counter, CounterRefusal, Database, Key, Planted, ShardTime, State};
 
 use super::{Phase, Shard};
 use crate::context::DecisionContext;
@@ -22,6 +23,9 @@ const STALLED_AFTER_COMMITS: i64 = 4;
 
 /// Most steps have one or two keys, which take no allocation.
 type PerKey<T> = SmallVec<T, 2>;
+
+/// The new value of each changed key. `None` deletes it.
+type Writes = PerKey<(Key, Option<Counter>)>;
 
 impl<W: Waiter> Shard<W> {
     /// Serves a [`ShardRequest::Count`](crate::ShardRequest::Count) without an [`Input`](crate::Input), and returns
@@ -56,15 +60,15 @@ impl<W: Waiter> Shard<W> {
             return self.reply(waiter, CountFailure::Unavailable);
         }
 
-        let before: PerKey<_> = step.keys.iter().map(|key| load(&context, key)).collect();
-        let mut slots = before.clone();
-        let replies = step.run(&mut slots, StepClock { now_ns: now.nanos(), wall_ns }, self.scripts.as_deref());
-        let changes = step.keys.iter().zip(before.into_iter().zip(slots));
-        let writes: PerKey<_> = changes.filter_map(|(key, (before, after))| write(key.key, before, after)).collect();
+        let (replies, writes) = match step.calls.as_slice() {
+            [Call::Scan(scan)] => run_scan(&context, scan),
+            _ => self.run_calls(&context, wall_ns, step),
+        };
 
+        let database = if self.is_finalized { step.database } else { Database::default() };
         let DecisionContext { leader, state, .. } = context;
         let planted = if writes.is_empty() { Planted::ReadWithoutCommit } else { Planted::CountedBeforeCommit };
-        match leader.write_counters(state, now, step.tenant, &writes) {
+        match leader.write_counters(state, now, step.tenant, database, &writes) {
             Ok(()) if planted.is_made() => self.reply_committed(waiter, ReplyContent::Counted(replies), now),
             Ok(()) => self.reply_on_commit(now, waiter, ReplyContent::Counted(replies)),
             Err(CounterRefusal::NoRoom) => self.reply(waiter, CountFailure::NoRoom),
@@ -72,11 +76,30 @@ impl<W: Waiter> Shard<W> {
         }
     }
 
+    fn run_calls(&self, context: &DecisionContext<'_>, wall_ns: i64, step: &CounterStep) -> (Vec<Reply>, Writes) {
+        let before: PerKey<_> = step.keys.iter().map(|key| load(context, key)).collect();
+        let mut slots = before.clone();
+        let replies = step.run(&mut slots, StepClock { now_ns: context.now.nanos(), wall_ns }, self.scripts.as_deref());
+        let changes = step.keys.iter().zip(before.into_iter().zip(slots));
+        let writes: Writes = changes.filter_map(|(key, (before, after))| write(key.key, before, after)).collect();
+
+        // The sender cannot tell whether a script writes a hash.
+        if !self.is_finalized && writes.iter().any(|(_, counter)| counter.as_ref().is_some_and(Counter::is_hash)) {
+            return (vec![Reply::ScriptFailed(format!("ERR a hash {NEEDS_UPGRADE}")); replies.len()], Writes::new());
+        }
+        (replies, writes)
+    }
+
     /// Returns whether the entry in flight takes far longer than usual, as it does without a quorum.
     fn is_stalled(&self, now: ShardTime) -> bool {
         let stalled_ns = self.options.deadline_ns.max(self.commit_ns.saturating_mul(STALLED_AFTER_COMMITS));
         self.proposed_at.is_some_and(|proposed_at| now.since(proposed_at) >= stalled_ns)
     }
+}
+
+fn run_scan(&DecisionContext { ref leader, state, now }: &DecisionContext<'_>, scan: &Scan) -> (Vec<Reply>, Writes) {
+    let (reply, deleted) = scan.finish(&leader.scan_counters(state, now, scan.filter, scan.position));
+    (vec![reply], deleted.into_iter().map(|key| (key, None)).collect())
 }
 
 /// Returns the value of a key. A crash or a local fallback can leave a window beside a counter, which then hides it.
@@ -91,9 +114,9 @@ fn load(&DecisionContext { ref leader, state, now }: &DecisionContext<'_>, key: 
 /// Returns the write that a step has made to a key, if any.
 fn write(key: Key, before: Slot, after: Slot) -> Option<(Key, Option<Counter>)> {
     match (before, after) {
-        _ if before == after => None,
-        (Slot::Window(_), _) | (_, Slot::Window(_)) => {
-            debug_assert!(false, "a step has changed {before:?} to {after:?}");
+        (before, after) if before == after => None,
+        change @ ((Slot::Window(_), _) | (_, Slot::Window(_))) => {
+            debug_assert!(false, "a step has changed a window: {change:?}");
             None
         }
         (_, Slot::Counter(counter)) => Some((key, Some(counter))),

@@ -48,7 +48,7 @@ impl<W: Waiter> Shard<W> {
 
     /// Counts the buckets that a decision has created, given their number before and after it.
     pub(super) fn count_new_buckets(&mut self, before: u64, after: u64) {
-        if after > before && self.options.leader.budget.is_nearly_full() {
+        if after > before && self.options.leader.budget.is_nearly_full_for_limits() {
             self.unswept_buckets += after - before;
             self.is_near_capacity = true;
         } else if before > UNSWEPT_BUCKETS {

@@ -9,8 +9,8 @@ impl Script {
     /// with this count in another shard.
     pub(super) fn count(&mut self, mut arguments: ArgumentConsumer<'_>) -> Output {
         let client = self.client(arguments.next_pos().ok_or("missing client")?, false);
-        let mut step =
-            CounterStep { keys: Vec::new(), tenant: arguments.take_key("tenant").map(TenantId::of), calls: Vec::new() };
+        let tenant = arguments.take_key("tenant").map(TenantId::of);
+        let mut step = CounterStep { keys: Vec::new(), tenant, database: Default::default(), calls: Vec::new() };
         while let Some(command) = arguments.next_pos() {
             let mut position = |name: &[u8]| {
                 let key = Key::from_bits(String::from_utf8_lossy(name).parse().expect("a key is a number"));

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::extract::State;
 use serde_json::{Value, json};
 use tollgate_api::{AuditEntryAnswer, AuditList};
-use tollgate_api_service::{ApiService, deleted_counter, shown_label};
+use tollgate_api_service::{ApiService, deleted_counter, deleted_counters, shown_label};
 use tollgate_auth::Tokens;
 use tollgate_config::document_from_limit;
 use tollgate_limiter::{Correction, Limit};
@@ -114,6 +114,9 @@ fn key_of(BucketName { prefix, labels, .. }: &BucketName, tokens: &Tokens) -> Va
 }
 
 fn reset(bucket: &BucketName, tokens: &Tokens) -> Shown {
+    if let Some(selection) = deleted_counters(&bucket.limit) {
+        return ("counters_deleted", selection.to_owned(), None, None);
+    }
     let mut key = key_of(bucket, tokens);
     let Some((database, name)) = deleted_counter(&bucket.limit) else {
         return ("bucket_reset", bucket.limit.clone(), None, Some(key));

@@ -7,9 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Extension;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
+use tollgate_api::LONG_LIFETIME_MS;
 use tollgate_auth::{Scope, Token};
-use tollgate_doctor::{CLOCK_TOPIC, Clocks, FACTS_TOPIC, Facts, PROXIES_TOPIC, REJECTIONS_TOPIC, TokenFacts, diagnose};
+use tollgate_doctor::{
+    CLOCK_TOPIC, Clocks, CounterFacts, FACTS_TOPIC, Facts, PROXIES_TOPIC, REJECTIONS_TOPIC, TokenFacts, diagnose,
+};
+use tollgate_limiter::CounterFilter;
 use tollgate_node::Node;
 use tollgate_telemetry::Gathered;
 
@@ -26,7 +30,7 @@ const RECENT_MS: i64 = 86_400_000;
 /// Checks the cluster's setup.
 ///
 /// Covers nodes, clocks, disks, sync latency, the network, versions, placement, certificates, access, alert
-/// receivers, proxies, Redis clients, limits, the master key and backups. It needs no quorum and sends no notification.
+/// receivers, proxies, Redis clients, counters, limits, the master key and backups. It needs no quorum and sends no notification.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/doctor",
     responses((status = 200, description = "The findings, with advice for each", body = tollgate_api::DoctorReport))
@@ -40,7 +44,8 @@ pub(crate) async fn get(
 
 async fn gather(stats: &ClusterStats, check: Arc<ForwardAuthCheck>) -> Facts {
     let node = stats.api_service.node();
-    let reports = stats.api_service.telemetry().survey().ask(node, FACTS_TOPIC, Vec::new(), DEADLINE).await;
+    let reports = stats.api_service.telemetry().survey().ask(node, FACTS_TOPIC, Vec::new(), DEADLINE);
+    let (reports, counters) = tokio::join!(reports, counters(stats));
     let Gathered { replies: nodes, missing } = reports.decode(|bytes| serde_json::from_slice(bytes).ok());
 
     // The faster of two rounds is the more precise.
@@ -57,10 +62,22 @@ async fn gather(stats: &ClusterStats, check: Arc<ForwardAuthCheck>) -> Facts {
         failed_attempts: failed_attempts(node),
         proxies: proxies.replies,
         rejections: rejections.replies,
+        counters,
         limits: limits::gather(stats, check).await,
         backup_age_ms: backup_age_ms(node),
         tokens: tokens(node),
     }
+}
+
+async fn counters(stats: &ClusterStats) -> Result<CounterFacts, String> {
+    let filter = CounterFilter { database: None, outlives_ms: Some(LONG_LIFETIME_MS.cast_signed()) };
+    let census = timeout(DEADLINE, stats.api_service.find_counters(filter)).await;
+    let census = census.map_err(|_| "the scan takes too long".to_owned())?.map_err(|error| error.to_string())?;
+    Ok(CounterFacts {
+        total: census.total,
+        permanent: census.permanent,
+        expiring_late: census.selected - census.permanent,
+    })
 }
 
 async fn clocks(stats: &ClusterStats) -> Clocks {

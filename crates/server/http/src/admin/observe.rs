@@ -68,7 +68,12 @@ pub fn node_health(api_service: &ApiService) -> Health {
 
 fn no_room(node: &Node) -> ComponentHealth {
     let (buckets, bytes) = (node.buckets_held(), node.bucket_bytes());
-    let detail = format!("max_buckets or max_memory is reached: {buckets} buckets, about {bytes} bytes");
+    let cause = if node.is_short_only_for_counters() {
+        "counters have used up their half of max_buckets or max_memory, and limits are not affected"
+    } else {
+        "max_buckets or max_memory is reached"
+    };
+    let detail = format!("{cause}: {buckets} buckets, about {bytes} bytes");
     ComponentHealth { status: HealthStatus::Degraded, detail: Some(detail) }
 }
 

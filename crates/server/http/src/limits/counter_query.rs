@@ -36,7 +36,7 @@ pub(super) async fn select(
     match (name, endpoint, id) {
         (Some(name), None, None) => {
             let Ok(database @ ..DATABASES) = database.map_or(Ok(0), |database| database.parse()) else {
-                return Err(bad_field("database", format!("must be a number from 0 to {}", DATABASES - 1)));
+                return Err(bad_field("database", format!("the database must be from 0 to {}", DATABASES - 1)));
             };
             let (prefix, labels) = bind(permissions, prefix, labels)?;
             Ok(redis_counter(&prefix, labels, database, &unescape_counter_name(&name)))

@@ -14,7 +14,7 @@ use super::SentinelOptions;
 use super::endpoint::Listening;
 use crate::unready;
 
-/// The survey topic whose reply is a [`Report`]. A node without a Redis port, or of an earlier release, does not reply.
+/// The survey topic whose reply is a [`Report`]. A node that is no sentinel does not reply.
 const TOPIC: &str = "sentinel";
 
 /// Maximum wait for a peer that still counts as alive. Clients give a sentinel little time.

@@ -137,6 +137,11 @@ impl Node {
         self.memory_cap.is_full() || self.census.fill().is_full
     }
 
+    /// Returns whether only plain counters lack capacity, because they have used up their half.
+    pub fn is_short_only_for_counters(&self) -> bool {
+        self.memory_cap.is_nearly_full() && !self.memory_cap.is_nearly_full_for_limits()
+    }
+
     /// Returns whether the node has rejected an inline limit because of `inline_limits`, and has not recovered since.
     pub fn is_out_of_shapes(&self) -> bool {
         self.census.is_out_of_shapes()

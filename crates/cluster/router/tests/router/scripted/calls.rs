@@ -85,7 +85,12 @@ impl Client {
             "count" => {
                 let operation = if arguments.has("read") { Operation::get(0) } else { Operation::increment(0, 1) };
                 let keys = vec![StepKey { key: bucket().bucket.key, distant_window: None }];
-                let step = CounterStep { keys, tenant: None, calls: vec![Call::Command(operation)] };
+                let step = CounterStep {
+                    keys,
+                    tenant: None,
+                    database: Default::default(),
+                    calls: vec![Call::Command(operation)],
+                };
                 format!("{:?}", router.count(step, (Instant::now() + router.max_count_wait()).into()).await)
             }
             "reset" => format!("{:?}", router.reset(&bucket()).await),
