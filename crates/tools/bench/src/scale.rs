@@ -3,6 +3,7 @@
 
 mod cpu;
 mod flood;
+mod hashes;
 mod memory;
 pub(crate) mod node;
 mod plans;
@@ -36,6 +37,7 @@ enum Part {
     Memory,
     Replacements,
     Flood,
+    Hashes,
     Plans,
 }
 
@@ -48,6 +50,7 @@ impl Part {
             Self::Memory => "cargo xtask bench scale --only memory",
             Self::Replacements => "cargo xtask bench scale --only replacements",
             Self::Flood => "cargo xtask bench scale --only flood",
+            Self::Hashes => "cargo xtask bench scale --only hashes",
             Self::Plans => "cargo xtask bench scale --only plans",
         }
     }
@@ -64,6 +67,7 @@ pub(crate) fn scale(args: &ScaleArgs) -> Result<()> {
             Part::Memory => memory::measure(&binary)?,
             Part::Replacements => replacements::measure(&binary)?,
             Part::Flood => flood::measure(&binary)?,
+            Part::Hashes => hashes::measure(&binary)?,
             Part::Plans => plans::measure(&binary)?,
         };
         let table = row::table(&rows);

@@ -5,14 +5,15 @@ use std::time::Duration;
 
 use anyhow::Result;
 
-use super::node::{LIVE, Node};
+use super::node::{COUNTER, LIVE, Node};
 use crate::row::Row;
+use crate::traffic::requests;
 use crate::traffic::workload::{Algorithm, Limit};
 
 const USERS: u32 = 1_000_000;
 
 /// Time for a snapshot to finish, and for the node to release free memory, which it does every 5 s.
-const SETTLING: Duration = Duration::from_secs(15);
+pub(super) const SETTLING: Duration = Duration::from_secs(15);
 
 const FIXED: Limit = Limit { algorithm: Algorithm::FixedWindow, rate: 1_000, period_seconds: 86_400, ..LIVE };
 const SLIDING: Limit = Limit { algorithm: Algorithm::SlidingWindow, ..FIXED };
@@ -36,7 +37,7 @@ pub(super) fn measure(binary: &Path) -> Result<Vec<Row>> {
 
     let before = bytes(&nodes, "RssAnon")?;
     nodes.iter_mut().zip(LIMITS).try_for_each(|(node, (_, limit))| node.fill(limit, USERS))?;
-    nodes[LIMITS.len()].fill_counters(USERS)?;
+    nodes[LIMITS.len()].fill_by(requests::incr, &COUNTER, USERS)?;
     std::thread::sleep(SETTLING);
     let names = LIMITS.iter().map(|(name, _)| *name).chain(["counter"]);
     for ((name, before), after) in names.zip(before).zip(bytes(&nodes, "RssAnon")?) {

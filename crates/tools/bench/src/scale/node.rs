@@ -104,12 +104,13 @@ impl Node {
         self.fill_by(requests::tollgate, limit, users)
     }
 
-    /// The same with counters.
-    pub(super) fn fill_counters(&mut self, users: u32) -> Result<()> {
-        self.fill_by(requests::incr, &COUNTER, users)
-    }
-
-    fn fill_by(&mut self, request: fn(&Workload) -> Request, limit: &'static Limit, users: u32) -> Result<()> {
+    /// The same with any request, such as one on a counter.
+    pub(super) fn fill_by(
+        &mut self,
+        request: fn(&Workload) -> Request,
+        limit: &'static Limit,
+        users: u32,
+    ) -> Result<()> {
         let workload = Workload { call: Call::Many, users: Users::Distinct, ..workload(limit, users) };
         self.deployment.request = request(&workload);
         let before = self.metric(BUCKETS)?;
@@ -148,6 +149,13 @@ impl Node {
     /// Runs the closed-loop generator for a second.
     pub(super) fn saturate(&mut self, workload: &Workload) -> Result<Sample> {
         self.run_for(workload, Duration::from_secs(1))
+    }
+
+    /// Returns the CPU time of a decision. It waits afterwards, so that the node's last commits take nothing from the
+    /// next measurement.
+    pub(super) fn cpu_micros(&mut self, workload: &Workload, duration: Duration) -> Result<f64> {
+        let sample = self.run_for(workload, duration)?;
+        self.wait_until_idle().map(|()| sample.cpu_micros_per_decision())
     }
 
     /// Runs the generator, after a warm-up of a fifth of `duration`.

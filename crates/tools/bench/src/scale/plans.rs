@@ -32,7 +32,7 @@ pub(super) fn measure(binary: &Path) -> Result<Vec<Row>> {
             let mut row = Row::new(&format!("CPU µs per decision with {name}, {load}"), "Without");
             let workload = Workload { per_second, ..workload(&COUNTER, CUSTOMERS) };
             for _ in 0..CPU_ROUNDS {
-                row.push(cpu_micros(&mut node, &workload)?, cpu_micros(&mut plain, &workload)?);
+                row.push(node.cpu_micros(&workload, ROUND)?, plain.cpu_micros(&workload, ROUND)?);
             }
             rows.push(row);
         }
@@ -58,12 +58,6 @@ fn start(binary: &Path, fields: &Value, customers: u32) -> Result<Node> {
     node.fill(&COUNTER, customers)?;
     node.wait_until_idle()?;
     Ok(node)
-}
-
-/// Waits afterwards, so that the node's last commits take nothing from the next measurement.
-fn cpu_micros(node: &mut Node, workload: &Workload) -> Result<f64> {
-    let sample = node.run_for(workload, ROUND)?;
-    node.wait_until_idle().map(|()| sample.cpu_micros_per_decision())
 }
 
 /// Runs `tollgate usage --csv`. Returns its seconds, and the most memory that the node used meanwhile.

@@ -53,6 +53,7 @@ pub(crate) fn tollgate(workload: &Workload) -> Request {
         Call::Increx => increx(workload),
         Call::Throttle => throttle(workload),
         Call::Incr => incr(workload),
+        Call::Hash => hash(workload),
         Call::Script => counter_script(workload),
         Call::Completion { .. } => completion("/openai/v1/chat/completions", workload),
     }
@@ -100,6 +101,13 @@ pub(crate) fn incr(workload: &Workload) -> Request {
     let limit = only_limit(workload);
     let (key, seconds) = (key(limit), limit.period_seconds);
     let commands = format!("INCR {key}\nEXPIRE {} {seconds} NX", key.replace(USER, SAME_USER));
+    pipeline(&commands, workload.batch(), RedisReply::Incremented { bound: limit.rate })
+}
+
+pub(crate) fn hash(workload: &Workload) -> Request {
+    let limit = only_limit(workload);
+    let (key, fields) = (key(limit), "start 1800000000 end 1800000060 last_refill 1800000000123");
+    let commands = format!("HINCRBY {key} count 1\nHSET {} {fields}", key.replace(USER, SAME_USER));
     pipeline(&commands, workload.batch(), RedisReply::Incremented { bound: limit.rate })
 }
 

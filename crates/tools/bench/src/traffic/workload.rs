@@ -62,6 +62,8 @@ pub(crate) enum Call {
     Throttle,
     /// `INCR` and `EXPIRE NX` in one round trip, as Rails sends them.
     Incr,
+    /// `HINCRBY` of one field and `HSET` of three others, in one round trip.
+    Hash,
     /// `EVALSHA` of `counter.lua`.
     Script,
     /// The Python client's `acquire`.
@@ -88,7 +90,7 @@ impl Workload {
     }
 
     pub(crate) fn uses_resp(&self) -> bool {
-        matches!(self.call, Call::Increx | Call::Throttle | Call::Incr | Call::Script)
+        matches!(self.call, Call::Increx | Call::Throttle | Call::Incr | Call::Hash | Call::Script)
     }
 
     pub(crate) fn needs_provider(&self) -> bool {
