@@ -274,7 +274,7 @@ fn add(sum: Result<Reply, CommandError>, next: Result<Reply, CommandError>) -> R
     })
 }
 
-/// Converts an error reply. The operator is told of those that a retry cannot fix, and that a library may hide.
+/// Converts an error reply. `WRONGTYPE` and `CROSSSLOT` errors are also reported as rejected commands.
 #[cold]
 fn reply_error(message: String) -> CommandError {
     let rejection = match message.split(' ').next() {

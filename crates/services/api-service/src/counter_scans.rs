@@ -12,7 +12,7 @@ use tollgate_node::AcquireError;
 
 use crate::{ApiService, NotDecided};
 
-/// The audit log stores a deletion as the reset of a limit whose name starts so, as it does that of one counter.
+/// Prefix of the limit name under which the audit log records a bulk deletion.
 const AUDITED_START: &str = "counters/";
 
 /// The time in which a client that has created a counter is expected to set its expiry.

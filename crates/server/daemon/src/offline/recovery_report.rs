@@ -70,7 +70,7 @@ fn losses(recovery: &Recovery) -> Vec<String> {
         format!("  No replica survives of these job groups, so their queues and batches are gone: {groups}.")
     }));
     if report.job_groups.first().is_some_and(Option::is_none) {
-        lines.push("  The spend report was lost with job group 0. Do not reconcile a budget with --free-lost, because that would erase its usage.".to_owned());
+        lines.push("  Spend history is unavailable: no replica of job group 0 was found. Do not run `buckets reconcile --free-lost`, which would reset the budget's usage.".to_owned());
     }
 
     let exposed = exposed(recovery);
