@@ -86,13 +86,22 @@ impl ApiService {
     ) -> Result<Vec<Reply>, AcquireError> {
         let is_tagged = address.key != window_of(address).id();
         let distant_window = if is_tagged { self.open_window(address.name_hash, until.into()).await? } else { None };
-        let keys = vec![StepKey { key: address.key, distant_window }];
-        let step = CounterStep {
-            keys,
-            tenant: None,
-            database: Database::default(),
-            calls: operations.map(Call::Command).into(),
-        };
+        self.run_unrecorded(
+            vec![StepKey { key: address.key, distant_window }],
+            operations.map(Call::Command).into(),
+            until,
+        )
+        .await
+    }
+
+    /// Runs a step that creates no counter, and so needs neither a tenant nor a database.
+    pub(crate) async fn run_unrecorded(
+        &self,
+        keys: Vec<StepKey>,
+        calls: Vec<Call>,
+        until: Instant,
+    ) -> Result<Vec<Reply>, AcquireError> {
+        let step = CounterStep { keys, tenant: None, database: Database::default(), calls };
         self.node.router().count(step, until.into()).await
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use tokio::time::{Instant, sleep};
 use tollgate_api::FieldError;
-use tollgate_counters::{Call, CounterStep, NEEDS_UPGRADE, Operation, Reply, Scan, Scanned, StepKey};
+use tollgate_counters::{Call, NEEDS_UPGRADE, Operation, Reply, Scan, Scanned, StepKey};
 use tollgate_limiter::{CounterFilter, Database, Key};
 use tollgate_node::AcquireError;
 
@@ -103,12 +103,9 @@ impl ApiService {
         Ok(confirmed)
     }
 
-    /// Runs a step that creates no counter.
     async fn run_on(&self, keys: &[Key], calls: Vec<Call>) -> Result<Vec<Reply>, AcquireError> {
         let keys = keys.iter().map(|key| StepKey { key: *key, distant_window: None }).collect();
-        let (router, step) =
-            (self.node.router(), CounterStep { keys, tenant: None, database: Database::default(), calls });
-        router.count(step, (Instant::now() + router.max_count_wait()).into()).await
+        self.run_unrecorded(keys, calls, Instant::now() + self.node.router().max_count_wait()).await
     }
 }
 

@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use tollgate_api::{LONG_LIFETIME_MS, PruneCountersAnswer, PruneCountersRequest};
-use tollgate_api_service::{ApiService, CounterCensus, DATABASES};
+use tollgate_api_service::{ApiService, CounterCensus};
 use tollgate_limiter::{CounterFilter, Database};
 
+use super::counter_query::check_database;
 use crate::body::Json;
 use crate::parameters::Parameters;
 use crate::respond::{ProblemResponse, acquire_problem, bad_field};
@@ -31,10 +32,7 @@ pub(crate) async fn post(
     let [] = parameters.only([])?;
     let database = match (request.database.map(u8::try_from), request.http) {
         (None, is_http) => is_http.then_some(Database::HTTP),
-        (Some(Ok(number @ ..DATABASES)), false) => Some(Database(number)),
-        (Some(_), false) => {
-            return Err(bad_field("database", format!("the database must be from 0 to {}", DATABASES - 1)));
-        }
+        (Some(number), false) => Some(Database(check_database(number.ok())?)),
         (Some(_), true) => return Err(bad_field("database", "cannot be combined with `http`")),
     };
     let outlives_ms = request.outlives_ms.unwrap_or(LONG_LIFETIME_MS).try_into().unwrap_or(i64::MAX);

@@ -35,9 +35,7 @@ pub(super) async fn select(
 
     match (name, endpoint, id) {
         (Some(name), None, None) => {
-            let Ok(database @ ..DATABASES) = database.map_or(Ok(0), |database| database.parse()) else {
-                return Err(bad_field("database", format!("the database must be from 0 to {}", DATABASES - 1)));
-            };
+            let database = check_database(database.map_or(Some(0), |database| database.parse().ok()))?;
             let (prefix, labels) = bind(permissions, prefix, labels)?;
             Ok(redis_counter(&prefix, labels, database, &unescape_counter_name(&name)))
         }
@@ -75,4 +73,10 @@ fn bind(
         return Err(problem(StatusCode::FORBIDDEN, AccessError::Bound.to_string()));
     }
     Ok((prefix, labels))
+}
+
+/// Checks the number of a database, which is `None` if it is not a small integer.
+pub(super) fn check_database(number: Option<u8>) -> Result<u8, ProblemResponse> {
+    let problem = || bad_field("database", format!("the database must be from 0 to {}", DATABASES - 1));
+    number.filter(|number| *number < DATABASES).ok_or_else(problem)
 }
