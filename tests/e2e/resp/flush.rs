@@ -85,6 +85,28 @@ async fn leaked_counters_take_no_capacity_from_limits_and_doctor_reports_them() 
 }
 
 #[tokio::test]
+async fn at_capacity_a_new_key_fails_alone_in_a_pipeline_and_with_all_others_in_a_transaction() {
+    let (_node, mut client) = start("max_buckets: 40");
+    check(&mut client, "INCR {u}:old => 1");
+    assert!((0..40).any(|key| client.call(&format!("INCR leaked:{key}")) != 1));
+
+    let commands = ["INCR {u}:old", "INCR {u}:new", "EXPIRE {u}:old 900", "INCR {u}:old"];
+    client.send(commands.map(RespClient::encode).concat());
+    for expected in ["2", "-TRYAGAIN no capacity*", "1", "3"] {
+        let reply = client.reply();
+        assert!(matches(&reply, expected), "{reply} is not {expected}");
+    }
+
+    let script = "
+        MULTI => OK
+        INCR {u}:old => QUEUED
+        INCR {u}:new => QUEUED
+        EXEC => -TRYAGAIN no capacity*
+        GET {u}:old => 3";
+    check(&mut client, script);
+}
+
+#[tokio::test]
 async fn prune_deletes_only_long_lived_counters_and_is_audited() {
     let (node, mut client) = start("");
     node.post("/v1/counters", json!({"operations": [{"action": "add", "endpoint": "ban", "amount": 1}]})).await;

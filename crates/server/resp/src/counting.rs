@@ -1,24 +1,24 @@
 //! Runs consecutive commands on counters and scripts: plans their steps, awaits them, and writes the replies.
 
 use std::mem::take;
-use std::vec;
 
 use futures::future::{BoxFuture, join_all};
 use smallvec::SmallVec;
-use tollgate_api_service::{ApiService, HeldBytes, NotDecided, RejectionReason};
+use tollgate_api_service::{ApiService, HeldBytes, RejectionReason};
 use tollgate_counters::{Reply, Syntax};
-use tollgate_node::{AcquireError, Attempt};
+use tollgate_node::Attempt;
 use tollgate_scripts::Digest;
 use tollgate_telemetry::{Front, FrontError};
 
 use crate::command::Command;
 use crate::error::CommandError;
 use crate::frames::{Pending, Words};
-use crate::plan::{Plan, Planned, SCRIPT_REPLY_BYTES, Source, Step};
+use crate::plan::{Plan, Planned, SCRIPT_REPLY_BYTES, Source};
 use crate::replies::Replies;
 use crate::scripts::Eval;
 use crate::session::Session;
-use crate::{abandoned, introspection, token_buckets, windows};
+use crate::steps::{Grouping, StepReplies, run_step};
+use crate::{abandoned, introspection, token_buckets};
 
 /// Maximum steps of one connection in flight, and likewise reads of token buckets.
 const MAX_CONCURRENT: usize = 256;
@@ -37,9 +37,6 @@ pub(crate) struct Counting<'a> {
     /// The scripts that no peer had during this plan.
     missed: Vec<Digest>,
 }
-
-/// The replies to a step's calls. If there are fewer replies than calls, the others failed with the error.
-struct StepReplies(vec::IntoIter<Reply>, Option<CommandError>);
 
 impl<'a> Counting<'a> {
     pub(crate) fn new(api_service: &'a ApiService, session: &'a Session<'a>) -> Self {
@@ -67,7 +64,7 @@ impl<'a> Counting<'a> {
         // The batch before has counted the first command.
         self.api_service.telemetry().protocols().requests(Front::Resp, self.plan.commands.len() as u64 - 1);
         let expiries = abandoned::expiries(&self.plan);
-        match self.run().await {
+        match self.run(Grouping::Pipeline).await {
             Ok(parts) => self.write(parts, replies),
             Err(dropped) => {
                 Box::pin(abandoned::expire(self.api_service, self.session, &self.plan, &dropped, &expiries)).await
@@ -92,7 +89,7 @@ impl<'a> Counting<'a> {
     /// Fails as a whole if a step does, because some libraries ignore errors within the reply.
     pub(crate) async fn run_transaction(&mut self, replies: &mut Replies) -> Result<(), CommandError> {
         self.api_service.telemetry().protocols().requests(Front::Resp, self.plan.commands.len() as u64);
-        let Ok(parts) = self.run().await else { return Ok(()) };
+        let Ok(parts) = self.run(Grouping::Transaction).await else { return Ok(()) };
         if let Some(mut error) = parts.iter().find_map(|part| part.as_ref().err()).cloned() {
             if parts.iter().any(Result::is_ok) {
                 error.message += "; other commands of the transaction have run";
@@ -126,7 +123,7 @@ impl<'a> Counting<'a> {
     }
 
     /// Fails with the positions of the failed steps if the client has abandoned them. It then gets no further replies.
-    async fn run(&mut self) -> Result<PartReplies, Vec<usize>> {
+    async fn run(&mut self, grouping: Grouping) -> Result<PartReplies, Vec<usize>> {
         let (api_service, session) = (self.api_service, self.session);
         if let Err(error) = api_service.admit_steps(self.plan.steps.len()) {
             return Ok(std::iter::repeat_n(Err(error.into()), self.plan.parts.len()).collect());
@@ -134,14 +131,15 @@ impl<'a> Counting<'a> {
 
         let mut steps: SmallVec<_, 1> = match self.plan.steps.as_mut_slice() {
             [] => SmallVec::new(),
-            [step] => [run_step(api_service, session, step).await].into(),
-            steps => concurrently(api_service, steps.iter_mut().map(|step| run_step(api_service, session, step)))
-                .await
-                .into(),
+            [step] => [run_step(api_service, session, step, grouping).await].into(),
+            steps => {
+                let steps = steps.iter_mut().map(|step| run_step(api_service, session, step, grouping));
+                concurrently(api_service, steps).await.into()
+            }
         };
 
-        if steps.iter().any(|step| step.1.is_some()) && session.departure.is_abandoned(Attempt::Repeated) {
-            return Err((0..steps.len()).filter(|step| steps[*step].1.is_some()).collect());
+        if steps.iter().any(StepReplies::has_failed) && session.departure.is_abandoned(Attempt::Repeated) {
+            return Err((0..steps.len()).filter(|step| steps[*step].has_failed()).collect());
         }
 
         let mut parts: PartReplies = self.plan.parts.iter().map(|part| steps[part.step].next()).collect();
@@ -206,14 +204,6 @@ impl<'a> Counting<'a> {
     }
 }
 
-impl StepReplies {
-    fn next(&mut self) -> Result<Reply, CommandError> {
-        // Another node wrote the replies, so their number is not trusted.
-        let missing = || CommandError::unavailable(&"the shard's leader sent too few replies");
-        self.0.next().ok_or_else(|| self.1.clone().unwrap_or_else(missing))
-    }
-}
-
 /// Awaits futures concurrently, and returns their outputs in order. Without free memory, it awaits one at a time.
 pub(crate) fn concurrently<'a, F: Future<Output: Send> + Send + 'a>(
     api_service: &'a ApiService,
@@ -228,42 +218,6 @@ pub(crate) fn concurrently<'a, F: Future<Output: Send> + Send + 'a>(
         }
         outputs
     })
-}
-
-async fn run_step(api_service: &ApiService, session: &Session<'_>, step: &mut Step<'_>) -> StepReplies {
-    let (space, calls) = (session.buckets.counters(), take(&mut step.calls));
-    if calls.is_empty() {
-        return StepReplies(Vec::new().into_iter(), None);
-    }
-
-    let delete = calls.iter().position(windows::is_delete);
-    let copy = delete.map(|position| (position, calls.clone()));
-    let is_abandoned = |attempt| session.departure.is_abandoned(attempt);
-    let calls = match (api_service.count_unless(&is_abandoned, space, &step.names, calls).await, copy) {
-        // A `DEL` fails only on a window of `INCREX`, and then no call has run.
-        (Ok(replies), Some((delete, calls))) if matches!(replies.get(delete), Some(Reply::Error(_))) => calls,
-        (Ok(replies), _) => return StepReplies(replies.into_iter(), None),
-        (Err(error), _) => return StepReplies(Vec::new().into_iter(), Some(step_error(error))),
-    };
-
-    let mut replies = Vec::new();
-    let done: Result<(), NotDecided> =
-        Box::pin(windows::run(api_service, &is_abandoned, space, &step.names, &calls, &mut replies)).await;
-    StepReplies(replies.into_iter(), done.err().map(step_error))
-}
-
-#[cold]
-fn step_error(error: NotDecided) -> CommandError {
-    match error {
-        // Redis would have run the step.
-        NotDecided::Invalid(error) => CommandError::unsupported(error),
-        NotDecided::Refused(AcquireError::NoRoom) => CommandError::unavailable(
-            &"no capacity for a new counter: counters can take half of max_buckets and max_memory, and \
-              `tollgate counters prune` deletes leaked ones",
-        )
-        .reported_as(RejectionReason::NoRoom),
-        error => error.into(),
-    }
 }
 
 /// Adds two replies to `EXISTS` or `DEL`. The first error prevails.

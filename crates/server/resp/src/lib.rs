@@ -33,11 +33,11 @@ mod scripts;
 mod sentinel;
 mod session;
 mod settle;
+mod steps;
 mod throttle;
 mod token_buckets;
 mod transaction;
 mod unready;
-mod windows;
 
 use std::io;
 use std::sync::Arc;
