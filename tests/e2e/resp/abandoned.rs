@@ -44,7 +44,7 @@ async fn commands_that_wait_for_a_leader_are_dropped_when_their_client_leaves_ex
     let places: Vec<_> = places.collect();
     let (mut cluster, address) = (Cluster::of(&places).await, places[0].resp());
     let call = |command: &str| RespClient::call_once(&address, command).unwrap_or_default();
-    for key in ["alone", "behind", "queued"] {
+    for key in ["alone", "behind", "queued", "cut"] {
         until("the key is set", READY, async || call(&format!("SET {key} 1")) == "OK").await;
     }
 
@@ -53,7 +53,10 @@ async fn commands_that_wait_for_a_leader_are_dropped_when_their_client_leaves_ex
     until("the node leads nothing", READY, async || cluster.leads(1).await == 0).await;
     let warnings = |cluster: &Cluster| cluster.log(1).matches("closing Redis connections").count();
     let earlier = warnings(&cluster);
+    let mut sent_away = RespClient::connect(&address);
+    check(&mut sent_away, "PING => PONG");
     [2, 3].into_iter().for_each(|node| cluster.pause(node));
+    send(&mut sent_away, "INCR stuck; CLIENT ID; EXPIRE cut 900");
     until("the node is cut off", READY, async || warnings(&cluster) > earlier).await;
 
     let mut clients = [
@@ -86,6 +89,8 @@ async fn commands_that_wait_for_a_leader_are_dropped_when_their_client_leaves_ex
         EXPIRE behind 900 NX => 0
         TTL queued => -1";
     check(&mut RespClient::connect(&address), script);
+    until("the expiry of a client that was sent away has run", READY, async || call("TTL cut").as_i64() > Some(0))
+        .await;
     let read = cluster.post(1, "/v1/counters", json!({"operations": [{"action": "get", "endpoint": "login"}]})).await;
     assert_eq!(read.body["results"], json!([{}]));
 }

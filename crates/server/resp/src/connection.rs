@@ -49,10 +49,15 @@ pub(crate) async fn serve(port: &Resp, client: Client, id: u64) -> io::Result<()
                 never = departure.watch() => match never {},
             }
         });
-        let serving = pin!(unless(serving, idle));
+        let mut serving = pin!(unless(serving, idle));
 
-        // The replies of the commands in flight are incomplete, so none is sent.
-        let Some(ended) = unless(serving, pin!(unready::onset(port.is_unready.clone()))).await else { return Ok(()) };
+        let Some(ended) = unless(serving.as_mut(), pin!(unready::onset(port.is_unready.clone()))).await else {
+            // The client gets no further replies, but its expiries still run if the node recovers in time.
+            departure.abandon();
+            socket.close();
+            serving.await;
+            return Ok(());
+        };
         ended.map_or(Close::Normal, |Err(close)| close)
     };
 

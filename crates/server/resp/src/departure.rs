@@ -75,6 +75,11 @@ impl<'a> Departure<'a> {
         self.socket.is_closed() && self.state.lock().judge_after_close(attempt, Instant::now())
     }
 
+    /// Abandons the commands of a connection that the node closes itself.
+    pub(crate) fn abandon(&self) {
+        self.state.lock().abandoned.get_or_insert_with(Instant::now);
+    }
+
     /// Returns the time since the client abandoned its commands, or zero if it has not.
     pub(crate) fn abandoned_for(&self) -> Duration {
         self.state.lock().abandoned.map_or(Duration::ZERO, |abandoned| abandoned.elapsed())
