@@ -105,11 +105,13 @@ async fn a_node_that_thaws_drops_the_commands_of_the_clients_that_have_left() {
     cluster.pause(1);
     sleep(TIMEOUT).await;
     send(&mut pooled, "INCR a; EXPIRE counted 900");
-    let (fresh, patient) = (connect_and_send(&address, "INCR b"), connect_and_send(&address, "PING"));
+    // With many new connections, the node reads some of them before it polls their sockets.
+    let departing: Vec<_> = (0..40).map(|_| connect_and_send(&address, "INCR b")).chain([pooled]).collect();
+    let patient = connect_and_send(&address, "PING");
     sleep(3 * TIMEOUT).await;
-    [&pooled, &fresh].map(RespClient::socket).into_iter().for_each(close);
+    departing.iter().map(RespClient::socket).for_each(close);
     cluster.resume(1);
-    [&pooled, &fresh].map(RespClient::socket).into_iter().for_each(await_close);
+    departing.iter().map(RespClient::socket).for_each(await_close);
 
     assert_eq!({ patient }.reply(), "PONG");
     check(&mut RespClient::connect(&address), "MGET a b => [null,null]\nEXPIRE counted 900 NX => 0");

@@ -10,6 +10,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
@@ -260,6 +261,12 @@ impl SharedStream {
     #[inline]
     pub fn is_closed(&self) -> bool {
         self.0.stream.try_io(Interest::PRIORITY, || Ok(())).is_ok()
+    }
+
+    /// Like [`Self::is_closed`], but asks the kernel. Tokio lets a new connection read before it has polled for a close.
+    pub fn is_closed_in_kernel(&self) -> bool {
+        let mut socket = [PollFd::new(&self.0.stream, PollFlags::RDHUP)];
+        poll(&mut socket, Some(&Timespec::default())).is_ok_and(|ready| ready > 0)
     }
 
     /// Waits until the peer closes its side or the connection fails, even if unread data remains.

@@ -41,7 +41,9 @@ struct State {
 
 impl<'a> Departure<'a> {
     pub(crate) fn new(socket: &'a SharedStream, pauses: &'a Pauses) -> Self {
-        Self { socket, pauses, state: Mutex::default() }
+        let now = Instant::now();
+        let abandoned = (pauses.has_just_ended(now) && socket.is_closed_in_kernel()).then_some(now);
+        Self { socket, pauses, state: Mutex::new(State { abandoned, ..State::default() }) }
     }
 
     /// Ends the running command, and starts the next. Returns `false` if that is abandoned.
