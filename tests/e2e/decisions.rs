@@ -235,14 +235,14 @@ async fn a_full_node_has_room_again_when_its_buckets_are_whole() {
     }
     assert_eq!(node.acquire("refused").await.status, 503, "the node is full");
     // A bucket is whole after three seconds, and nobody asks for anything meanwhile but once a second for a new one.
-    for _second in 0..30 {
-        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
-        if node.acquire("late").await.status == 200 {
-            break;
-        }
-    }
+    // The buckets were not created at one instant, so a later request may have to wait again.
+    let mut waited_s = 0;
     for user in 0..50 {
-        assert_eq!(node.acquire(&format!("late{user}")).await.status, 200, "user {user}");
+        while node.acquire(&format!("late{user}")).await.status != 200 {
+            waited_s += 1;
+            assert!(waited_s <= 30, "user {user} gets no bucket");
+            tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+        }
     }
 }
 
