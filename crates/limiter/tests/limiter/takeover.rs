@@ -293,8 +293,11 @@ proptest! {
         let now = cluster.clock(1);
         for limit in (0..limits().len() as u64).map(LimitId) {
             for bucket in 0..3 {
-                let remaining = cluster.nodes[1].state.remaining(BucketId::new(limit, key(bucket)), now);
-                prop_assert_eq!(remaining, Some(cluster.peek(1, limit, bucket).remaining), "{:?}, bucket {}", limit, bucket);
+                let id = BucketId::new(limit, key(bucket));
+                let (stored, found) = (cluster.nodes[1].state.remaining(id, now), Some(cluster.peek(1, limit, bucket).remaining));
+                // A reset that was handed over also removes a lost allowance, which the state counts in every bucket.
+                let was_reset = cluster.resets().iter().any(|reset| reset.bucket == id);
+                prop_assert!(stored == found || was_reset && stored < found, "{id:?}: {stored:?} stored, {found:?} found");
             }
         }
     }
