@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tollgate_test_support::node::{Home, Node};
 use tollgate_test_support::provider::Provider;
+use tollgate_test_support::resp::RespClient;
 
 use crate::dashboard::{annotations, queries};
 use crate::expression::{name, selectors};
@@ -154,6 +155,8 @@ async fn prometheus_has_series_for_every_panel_and_every_rule() {
     let node = Home::with_config(CONFIG).start();
     let _provider = called_provider(&node).await;
     load(&node).await;
+    // A rule selects the rejections that need no token, such as that of a Redis client on the HTTP port.
+    RespClient::connect(node.url.trim_start_matches("http://")).send(RespClient::encode("PING"));
     let Some(prometheus) = Prometheus::start(&configuration(&node)) else { return };
     until_looked(&prometheus, &node).await;
     for query in queries() {

@@ -9,7 +9,7 @@ async function check(key, send) {
   assert.deepEqual((await send(["CL.THROTTLE", key, "15", "1", "9000"])).slice(0, 4), [0, 16, 15, -1]);
   assert.deepEqual((await send(["TG.ACQUIRE", "chat", "LABEL", "user", key])).slice(0, 3), [1, 9, 0]);
   assert.equal(await send(["EVAL", "return redis.call('incr', KEYS[1])", "1", `${key}:counter`]), 1);
-  await assert.rejects(send(["ZADD", key, "1", "a"]), /stores only numbers/);
+  await assert.rejects(send(["ZADD", key, "1", "a"]), /has no sorted sets/);
 }
 
 async function checkKeys(key, client) {
