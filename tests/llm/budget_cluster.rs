@@ -27,10 +27,8 @@ const DEADLINE: Duration = Duration::from_secs(600);
 async fn call_until_spent(urls: &[String], caller: usize) {
     let (client, mut node) = (client(), caller % urls.len() + 1);
     loop {
-        let mut body = prompt("m", json!({"user": format!("{node}-{caller}"), "stream": fastrand::bool()}));
-        if fastrand::bool() {
-            body["max_tokens"] = json!(MAX_TOKENS);
-        }
+        let user = format!("{node}-{caller}");
+        let body = prompt("m", json!({"user": user, "max_tokens": MAX_TOKENS, "stream": fastrand::bool()}));
         let Ok(response) = client.post(format!("{}{CHAT}", urls[node - 1])).json(&body).send_checked().await else {
             node = node % urls.len() + 1;
             continue;
@@ -101,7 +99,7 @@ async fn without_a_quorum_a_call_under_a_budget_gets_503_and_is_not_billed() {
 #[tokio::test]
 #[ignore = "it makes 10,000 calls: cargo xtask test --all"]
 async fn the_bill_stays_within_the_budget_when_its_leader_is_killed() {
-    let (mut cluster, urls) = nodes_with(3, &[("TOLLGATE_LLM__DEFAULT_MAX_TOKENS", &MAX_TOKENS.to_string())]).await;
+    let (mut cluster, urls) = nodes_with(3, &[]).await;
     let provider = BillingProvider::start(&urls[0]).await;
     add_budget(&urls[0], BUDGET_MICROS).await;
     let shard = budget_shard(&cluster).await;
