@@ -225,7 +225,7 @@ test("credits are granted once for each ID, and only to windows", async ({ page,
   await expect(page.getByText("This ID has already granted its credits")).toBeVisible();
   await enter("0");
   await press(page, "Grant credits");
-  await expect(input(page, "Credits")).toHaveAccessibleDescription(/must be from 1/);
+  await expect(input(page, "Credits")).toHaveAccessibleDescription(/must have 1 to/);
   await input(page, "Credits").fill("9");
   await press(page, "Grant credits");
   await expect(page.getByRole("dialog")).toContainText("already granted 500 units");
@@ -242,7 +242,7 @@ test("credits are granted once for each ID, and only to windows", async ({ page,
 
 test("a bucket has no quota and no verdict until its plan is known", async ({ page, node }) => {
   const row = rows(page, "Buckets", "monthly");
-  await lookUp(page, node, { customer: "ann" });
+  await lookUp(page, node, { customer: "ann", billing_day: "1" });
   await expect(page.getByText("Depends on the request")).toBeVisible();
   await choose(row, "Set usage");
   await input(page, "New usage").fill("900");
