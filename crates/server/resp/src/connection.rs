@@ -103,7 +103,12 @@ async fn serve_commands(
 
         socket.begin_answer();
         let used = executor.run(&mut input, &mut frames).await?;
-        executor.flush().await.map_err(Close::Broken)?;
+        // The unread input of an abandoned connection can still hold an expiry.
+        if let Err(error) = executor.flush().await
+            && executor.session.departure.abandoned_for().is_zero()
+        {
+            return Err(Close::Broken(error));
+        }
         socket.end_answer();
 
         // A client that has reconnected to an unready node learns why its command failed, and must then try another.

@@ -8,7 +8,7 @@ use tollgate_counters::{Call, Operation, Reply};
 use tollgate_node::AcquireError;
 
 use crate::error::CommandError;
-use crate::plan::Step;
+use crate::plan::{MAX_STEP_CALLS, Step};
 use crate::session::Session;
 
 /// How a client has sent the calls of a step.
@@ -37,8 +37,11 @@ impl StepReplies {
         next.unwrap_or_else(|| Err(CommandError::unavailable(&"the shard's leader sent too few replies")))
     }
 
+    /// Returns whether a call has failed, other than for capacity. That is a leader's verdict, like any reply.
     pub(crate) fn has_failed(&self) -> bool {
-        matches!(self, Self::Each(results) if results.as_slice().iter().any(Result::is_err))
+        let Self::Each(results) = self else { return false };
+        let mut errors = results.as_slice().iter().filter_map(|result| result.as_ref().err());
+        errors.any(|error| error.rejection != Some(RejectionReason::NoRoom))
     }
 }
 
@@ -54,15 +57,17 @@ pub(crate) async fn run_step(
     }
 
     let (count, delete) = (calls.len(), calls.iter().position(is_delete));
-    let has_other_keys = grouping == Grouping::Pipeline && count > 1 && names.len() > 1;
-    let copy = if delete.is_some() || has_other_keys { calls.clone() } else { Vec::new() };
+    // Each part reads all keys again, so together they must cost no more than the largest step.
+    let is_divisible =
+        grouping == Grouping::Pipeline && count.min(names.len()) > 1 && count * names.len() <= MAX_STEP_CALLS;
+    let copy = if delete.is_some() || is_divisible { calls.clone() } else { Vec::new() };
     let is_abandoned = |attempt| session.departure.is_abandoned(attempt);
     match api_service.count_unless(&is_abandoned, session.buckets.counters(), names, calls).await {
         // A `DEL` fails only on a window of `INCREX`, and then no call has run.
         Ok(replies) if delete.is_some_and(|delete| matches!(replies.get(delete), Some(Reply::Error(_)))) => {}
         Ok(replies) => return StepReplies::Whole(replies.into_iter()),
         // A new key must not keep the existing ones with its tag from being counted.
-        Err(NotDecided::Refused(AcquireError::NoRoom)) if has_other_keys => {}
+        Err(NotDecided::Refused(AcquireError::NoRoom)) if is_divisible => {}
         Err(error) => return StepReplies::Each(vec![Err(step_error(error)); count].into_iter()),
     }
     StepReplies::Each(Box::pin(run_divided(api_service, session, names, &copy, grouping)).await.into_iter())
