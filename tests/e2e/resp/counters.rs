@@ -152,6 +152,20 @@ fn a_key_holds_a_counter_or_a_window_of_increx() {
     check(&mut client, &script.replace("{KEY}", "{tag}").replace("KEY", "{tag}:a"));
 }
 
+#[tokio::test]
+async fn a_long_pipeline_is_divided_only_where_it_deletes_a_window_and_its_commands_are_listed_once() {
+    let (node, mut client) = start("");
+    check(&mut client, "INCREX {u}window UBOUND 9 EX 9900 => [1,1]");
+    let increments = (0..40).map(|key| format!("INCR {{u}}{key}"));
+    let commands: Vec<_> = increments.clone().chain(["DEL {u}window".to_owned()]).chain(increments).collect();
+    assert_eq!(client.pipeline(&commands), [vec![json!(1); 41], vec![json!(2); 40]].concat());
+
+    // These are the whole pipeline, which runs no call, and its three parts.
+    assert_eq!(steps(&node).await, 4);
+    let is_listed = async || node.get("/v1/counters").await.body["counters"][0]["commands"] == 2;
+    until("each command is listed once", READY, is_listed).await;
+}
+
 #[test]
 fn token_buckets_are_found_and_deleted_within_a_transaction() {
     let (_node, mut client) = start("");

@@ -106,6 +106,16 @@ async fn at_capacity_a_new_key_fails_alone_in_a_pipeline_and_with_all_others_in_
     check(&mut client, script);
 }
 
+#[test]
+fn at_capacity_a_long_pipeline_with_one_tag_gets_a_reply_to_each_command() {
+    let (_node, mut client) = start("max_buckets: 40");
+    check(&mut client, "INCR {u}:old => 1\nINCREX {u}:window UBOUND 9 EX 9900 => [1,1]");
+    assert!((0..40).any(|key| client.call(&format!("INCR leaked:{key}")) != 1));
+
+    let new_keys: String = (0..40).map(|key| format!("INCR {{u}}:{key} => -TRYAGAIN no capacity*\n")).collect();
+    check(&mut client, &format!("{new_keys}DEL {{u}}:window => 1\nINCR {{u}}:old => 2"));
+}
+
 #[tokio::test]
 async fn prune_deletes_only_long_lived_counters_and_is_audited() {
     let (node, mut client) = start("");

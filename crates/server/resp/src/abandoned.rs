@@ -63,7 +63,7 @@ pub(crate) async fn expire(
 /// count a failure.
 async fn run_expiries(api_service: &ApiService, session: &Session<'_>, names: &[&[u8]], calls: Vec<Call>) {
     for _ in 0..MAX_ATTEMPTS {
-        let counted = api_service.count(session.buckets.counters(), names, calls.clone()).await;
+        let counted = api_service.count_again(&|_| false, session.buckets.counters(), names, calls.clone()).await;
         if !matches!(counted, Err(NotDecided::Refused(AcquireError::OutcomeUnknown))) {
             return;
         }

@@ -1,7 +1,7 @@
 //! Runs one step of a plan. A step that fails as a whole because of one of its calls is divided.
 
 use std::mem::take;
-use std::{slice, vec};
+use std::vec;
 
 use tollgate_api_service::{ApiService, KeyedKind, NotDecided, RejectionReason};
 use tollgate_counters::{Call, Operation, Reply};
@@ -70,31 +70,29 @@ pub(crate) async fn run_step(
         Err(NotDecided::Refused(AcquireError::NoRoom)) if is_divisible => {}
         Err(error) => return StepReplies::Each(vec![Err(step_error(error)); count].into_iter()),
     }
-    StepReplies::Each(Box::pin(run_divided(api_service, session, names, &copy, grouping)).await.into_iter())
+
+    let groups = copy.chunk_by(|first, second| !is_divisible && !is_delete(first) && !is_delete(second)).collect();
+    StepReplies::Each(Box::pin(run_divided(api_service, session, names, groups, grouping)).await.into_iter())
 }
 
-/// Runs the calls of a pipeline one by one, and those of a transaction in groups that each `DEL` separates. An error also
-/// applies to the later calls, unless a pipeline only lacks capacity.
+/// Runs groups of calls in turn. An error also applies to the later groups, unless a pipeline only lacks capacity.
 async fn run_divided(
     api_service: &ApiService,
     session: &Session<'_>,
     names: &[&[u8]],
-    calls: &[Call],
+    groups: Vec<&[Call]>,
     grouping: Grouping,
 ) -> Vec<Result<Reply, CommandError>> {
-    let groups: Vec<_> = match grouping {
-        Grouping::Pipeline => calls.iter().map(slice::from_ref).collect(),
-        Grouping::Transaction => calls.chunk_by(|first, second| !is_delete(first) && !is_delete(second)).collect(),
-    };
-    let mut results = Vec::with_capacity(calls.len());
+    let count = groups.iter().map(|group| group.len()).sum();
+    let mut results = Vec::with_capacity(count);
     for group in groups {
         match run_group(api_service, session, names, group).await {
             Ok(replies) => results.extend(replies.into_iter().map(Ok)),
             Err(error @ NotDecided::Refused(AcquireError::NoRoom)) if grouping == Grouping::Pipeline => {
-                results.push(Err(step_error(error)));
+                results.extend(vec![Err(step_error(error)); group.len()]);
             }
             Err(error) => {
-                results.resize(calls.len(), Err(step_error(error)));
+                results.resize(count, Err(step_error(error)));
                 break;
             }
         }
@@ -110,7 +108,7 @@ async fn run_group(
     calls: &[Call],
 ) -> Result<Vec<Reply>, NotDecided> {
     let (space, is_abandoned) = (session.buckets.counters(), |attempt| session.departure.is_abandoned(attempt));
-    let mut replies = api_service.count_unless(&is_abandoned, space, names, calls.to_vec()).await?;
+    let mut replies = api_service.count_again(&is_abandoned, space, names, calls.to_vec()).await?;
     if let ([Call::Command(Operation::Delete(keys))], [reply @ Reply::Error(_)]) = (calls, replies.as_mut_slice()) {
         api_service.reset_keyed(space, KeyedKind::Counter, names[usize::from(keys[0])]).await?;
         *reply = Reply::Integer(1);

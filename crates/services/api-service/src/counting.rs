@@ -79,19 +79,23 @@ impl ApiService {
         names: &[&[u8]],
         calls: Vec<Call>,
     ) -> Result<Vec<Reply>, NotDecided> {
-        if calls.iter().any(Call::is_new) && !self.node.is_finalized() {
-            return Err(FieldError::new("command", NEEDS_UPGRADE).into());
-        }
-        let step = self.check(step(space, names, calls))?;
+        let step = self.checked_step(space, names, calls)?;
         self.record_commands(space, names, &step);
-        let started = Instant::now();
-        let wait = Wait { until: started + self.node.router().max_count_wait(), is_abandoned };
-        let replies = self.run_step(space, names, step, wait).await;
-        match &replies {
-            Ok(_) => self.telemetry.step_completed(started.elapsed()),
-            Err(error) => self.telemetry.step_failed(error),
-        }
-        Ok(replies?)
+        self.await_step(is_abandoned, space, names, step).await
+    }
+
+    /// Like [`ApiService::count_unless`], for calls of a failed step. The busiest counters already include them.
+    ///
+    /// # Errors
+    /// Fails like [`ApiService::count_unless`].
+    pub async fn count_again(
+        &self,
+        is_abandoned: IsAbandoned<'_>,
+        space: &KeySpace,
+        names: &[&[u8]],
+        calls: Vec<Call>,
+    ) -> Result<Vec<Reply>, NotDecided> {
+        self.await_step(is_abandoned, space, names, self.checked_step(space, names, calls)?).await
     }
 
     /// Returns whether a tagged name holds a counter, which the shard of its `INCREX` window cannot see. Only a name
@@ -107,6 +111,31 @@ impl ApiService {
         let Ok(step) = step(space, &[name], vec![Call::Command(Operation::exists(0))]) else { return false };
         let replies = self.node.router().count(step, until.into()).await;
         matches!(replies.as_deref(), Ok([Reply::Integer(1)]))
+    }
+
+    fn checked_step(&self, space: &KeySpace, names: &[&[u8]], calls: Vec<Call>) -> Result<CounterStep, NotDecided> {
+        if calls.iter().any(Call::is_new) && !self.node.is_finalized() {
+            return Err(FieldError::new("command", NEEDS_UPGRADE).into());
+        }
+        Ok(self.check(step(space, names, calls))?)
+    }
+
+    /// Runs a step, and records its outcome in the metrics.
+    async fn await_step(
+        &self,
+        is_abandoned: IsAbandoned<'_>,
+        space: &KeySpace,
+        names: &[&[u8]],
+        step: CounterStep,
+    ) -> Result<Vec<Reply>, NotDecided> {
+        let started = Instant::now();
+        let wait = Wait { until: started + self.node.router().max_count_wait(), is_abandoned };
+        let replies = self.run_step(space, names, step, wait).await;
+        match &replies {
+            Ok(_) => self.telemetry.step_completed(started.elapsed()),
+            Err(error) => self.telemetry.step_failed(error),
+        }
+        Ok(replies?)
     }
 
     async fn run_step(
