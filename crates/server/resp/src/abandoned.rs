@@ -15,7 +15,7 @@ use tollgate_node::AcquireError;
 use crate::command::Command;
 use crate::counting::{Counting, concurrently};
 use crate::frames::{Frames, Pending};
-use crate::plan::Plan;
+use crate::plan::{Plan, Step};
 use crate::replies::Replies;
 use crate::session::Session;
 use crate::transaction::Transaction;
@@ -23,38 +23,43 @@ use crate::transaction::Transaction;
 /// Maximum times that an expiry is sent with an unknown outcome. Each takes the loss of a leader.
 const MAX_ATTEMPTS: usize = 4;
 
-/// The operations of a plan that set an expiry, each with the position of its step, in that order.
-type Expiries = SmallVec<(usize, Operation), 2>;
+/// A call of a plan that sets an expiry.
+pub(crate) struct Expiry {
+    step: usize,
+    /// The position of the call in its step.
+    position: usize,
+    operation: Operation,
+}
 
-/// Copies the expiries of a plan, because running it consumes its calls.
-pub(crate) fn expiries(plan: &Plan<'_>) -> Expiries {
-    let mut expiries = Expiries::new();
-    for (position, step) in plan.steps.iter().enumerate() {
-        for call in &step.calls {
+/// Copies the expiries of a plan in the order of its steps, because running it consumes its calls.
+pub(crate) fn expiries(plan: &Plan<'_>) -> SmallVec<Expiry, 2> {
+    let mut expiries = SmallVec::new();
+    for (step, Step { calls, .. }) in plan.steps.iter().enumerate() {
+        for (position, call) in calls.iter().enumerate() {
             if let Call::Command(operation @ Operation::Expire(..)) = call {
-                expiries.push((position, operation.clone()));
+                expiries.push(Expiry { step, position, operation: operation.clone() });
             }
         }
     }
     expiries
 }
 
-/// Runs the expiries of the steps at the ascending positions `dropped`.
+/// Runs the expiries that have failed. `failed_from` has the position of each step's first failed call.
 pub(crate) async fn expire(
     api_service: &ApiService,
     session: &Session<'_>,
     plan: &Plan<'_>,
-    dropped: &[usize],
-    expiries: &Expiries,
+    failed_from: &[Option<usize>],
+    expiries: &[Expiry],
 ) {
     let mut steps = Vec::new();
-    for step in expiries.chunk_by(|first, second| first.0 == second.0) {
-        if dropped.binary_search(&step[0].0).is_err() {
-            continue;
+    let has_failed = |expiry: &&Expiry| failed_from[expiry.step].is_some_and(|first| expiry.position >= first);
+    for step in expiries.chunk_by(|first, second| first.step == second.step) {
+        let calls: Vec<_> =
+            step.iter().filter(has_failed).map(|expiry| Call::Command(expiry.operation.clone())).collect();
+        if !calls.is_empty() {
+            steps.push(run_expiries(api_service, session, &plan.steps[step[0].step].names, calls));
         }
-        let names = &plan.steps[step[0].0].names[..];
-        let calls: Vec<_> = step.iter().map(|(_, operation)| Call::Command(operation.clone())).collect();
-        steps.push(run_expiries(api_service, session, names, calls));
     }
     concurrently(api_service, steps.into_iter()).await;
 }

@@ -66,8 +66,8 @@ impl<'a> Counting<'a> {
         let expiries = abandoned::expiries(&self.plan);
         match self.run(Grouping::Pipeline).await {
             Ok(parts) => self.write(parts, replies),
-            Err(dropped) => {
-                Box::pin(abandoned::expire(self.api_service, self.session, &self.plan, &dropped, &expiries)).await
+            Err(failed_from) => {
+                Box::pin(abandoned::expire(self.api_service, self.session, &self.plan, &failed_from, &expiries)).await
             }
         }
     }
@@ -122,8 +122,8 @@ impl<'a> Counting<'a> {
         true
     }
 
-    /// Fails with the positions of the failed steps if the client has abandoned them. It then gets no further replies.
-    async fn run(&mut self, grouping: Grouping) -> Result<PartReplies, Vec<usize>> {
+    /// Fails with [`StepReplies::failed_from`] of each step if the client has abandoned one. It then gets no further replies.
+    async fn run(&mut self, grouping: Grouping) -> Result<PartReplies, Vec<Option<usize>>> {
         let (api_service, session) = (self.api_service, self.session);
         if let Err(error) = api_service.admit_steps(self.plan.steps.len()) {
             return Ok(std::iter::repeat_n(Err(error.into()), self.plan.parts.len()).collect());
@@ -138,8 +138,8 @@ impl<'a> Counting<'a> {
             }
         };
 
-        if steps.iter().any(StepReplies::has_failed) && session.departure.is_abandoned(Attempt::Repeated) {
-            return Err((0..steps.len()).filter(|step| steps[*step].has_failed()).collect());
+        if steps.iter().any(|step| step.failed_from().is_some()) && session.departure.is_abandoned(Attempt::Repeated) {
+            return Err(steps.iter().map(StepReplies::failed_from).collect());
         }
 
         let mut parts: PartReplies = self.plan.parts.iter().map(|part| steps[part.step].next()).collect();

@@ -37,11 +37,12 @@ impl StepReplies {
         next.unwrap_or_else(|| Err(CommandError::unavailable(&"the shard's leader sent too few replies")))
     }
 
-    /// Returns whether a call has failed, other than for capacity. That is a leader's verdict, like any reply.
-    pub(crate) fn has_failed(&self) -> bool {
-        let Self::Each(results) = self else { return false };
-        let mut errors = results.as_slice().iter().filter_map(|result| result.as_ref().err());
-        errors.any(|error| error.rejection != Some(RejectionReason::NoRoom))
+    /// Returns the position of the call from which the step has failed. A lack of capacity is a leader's verdict, like
+    /// any reply, and so is no failure.
+    pub(crate) fn failed_from(&self) -> Option<usize> {
+        let Self::Each(results) = self else { return None };
+        let is_failure = |error: &CommandError| error.rejection != Some(RejectionReason::NoRoom);
+        results.as_slice().iter().position(|result| result.as_ref().is_err_and(is_failure))
     }
 }
 
