@@ -44,7 +44,7 @@ async fn commands_that_wait_for_a_leader_are_dropped_when_their_client_leaves_ex
     let places: Vec<_> = places.collect();
     let (mut cluster, address) = (Cluster::of(&places).await, places[0].resp());
     let call = |command: &str| RespClient::call_once(&address, command).unwrap_or_default();
-    for key in ["alone", "behind", "queued", "cut"] {
+    for key in ["alone", "behind", "queued", "cut", "unread"] {
         until("the key is set", READY, async || call(&format!("SET {key} 1")) == "OK").await;
     }
 
@@ -56,7 +56,9 @@ async fn commands_that_wait_for_a_leader_are_dropped_when_their_client_leaves_ex
     let mut sent_away = RespClient::connect(&address);
     check(&mut sent_away, "PING => PONG");
     [2, 3].into_iter().for_each(|node| cluster.pause(node));
-    send(&mut sent_away, "INCR stuck; CLIENT ID; EXPIRE cut 900");
+    // The node reads the last expiry only after it has failed to send the first reply.
+    let filler = "PING; ".repeat(1_500);
+    send(&mut sent_away, &format!("CLIENT ID; INCR stuck; CLIENT ID; EXPIRE cut 900; {filler}EXPIRE unread 900"));
     until("the node is cut off", READY, async || warnings(&cluster) > earlier).await;
 
     let mut clients = [
@@ -89,8 +91,8 @@ async fn commands_that_wait_for_a_leader_are_dropped_when_their_client_leaves_ex
         EXPIRE behind 900 NX => 0
         TTL queued => -1";
     check(&mut RespClient::connect(&address), script);
-    until("the expiry of a client that was sent away has run", READY, async || call("TTL cut").as_i64() > Some(0))
-        .await;
+    let have_run = async || ["TTL cut", "TTL unread"].into_iter().all(|command| call(command).as_i64() > Some(0));
+    until("the expiries of a client that was sent away have run", READY, have_run).await;
     let read = cluster.post(1, "/v1/counters", json!({"operations": [{"action": "get", "endpoint": "login"}]})).await;
     assert_eq!(read.body["results"], json!([{}]));
 }

@@ -85,8 +85,8 @@ pub(crate) async fn skip<'a>(
     pending: &mut Pending<'_>,
 ) -> ControlFlow<()> {
     let Some(frame) = pending.next() else { return ControlFlow::Continue(()) };
-    if session.authorize().is_err() || session.departure.abandoned_for() >= api_service.node().router().max_count_wait()
-    {
+    let max_wait = api_service.node().router().max_count_wait();
+    if session.authorize().is_err() || session.departure.abandoned_for().is_some_and(|time| time >= max_wait) {
         return ControlFlow::Break(());
     }
 

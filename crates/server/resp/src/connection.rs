@@ -103,12 +103,7 @@ async fn serve_commands(
 
         socket.begin_answer();
         let used = executor.run(&mut input, &mut frames).await?;
-        // The unread input of an abandoned connection can still hold an expiry.
-        if let Err(error) = executor.flush().await
-            && executor.session.departure.abandoned_for().is_zero()
-        {
-            return Err(Close::Broken(error));
-        }
+        executor.flush().await.map_err(Close::Broken)?;
         socket.end_answer();
 
         // A client that has reconnected to an unready node learns why its command failed, and must then try another.

@@ -82,9 +82,9 @@ impl<'a> Departure<'a> {
         self.state.lock().abandoned.get_or_insert_with(Instant::now);
     }
 
-    /// Returns the time since the client abandoned its commands, or zero if it has not.
-    pub(crate) fn abandoned_for(&self) -> Duration {
-        self.state.lock().abandoned.map_or(Duration::ZERO, |abandoned| abandoned.elapsed())
+    /// Returns the time since the client abandoned its commands, if it has.
+    pub(crate) fn abandoned_for(&self) -> Option<Duration> {
+        self.state.lock().abandoned.map(|abandoned| abandoned.elapsed())
     }
 
     /// Notes the time of the close.

@@ -123,13 +123,14 @@ impl<'a> Executor<'a> {
         }
     }
 
-    /// Sends the buffered replies.
+    /// Sends the buffered replies. A failure does not end an abandoned connection, whose input can still hold an expiry.
     pub(crate) async fn flush(&mut self) -> io::Result<()> {
         self.session.departure.end_command();
-        self.io.write_all(&self.replies.bytes).await?;
+        let written = self.io.write_all(&self.replies.bytes).await;
         self.replies.bytes.clear();
         self.replies.bytes.shrink_to(2 * FLUSH_BYTES);
-        self.io.flush().await
+        let sent = if written.is_ok() { self.io.flush().await } else { written };
+        if sent.is_err() && self.session.departure.abandoned_for().is_some() { Ok(()) } else { sent }
     }
 
     /// Sends the replies if they are large. Memory that is held for them must not be released earlier.
