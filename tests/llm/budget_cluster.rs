@@ -24,11 +24,14 @@ const MAX_TOKENS: u64 = 400;
 const DEADLINE: Duration = Duration::from_secs(600);
 
 /// Calls until the budget is spent, and moves to the next node when one fails. Its `user` is `NODE-CALLER`.
-async fn call_until_spent(urls: &[String], caller: usize) {
+async fn call_until_spent(urls: &[String], caller: usize, max_tokens: Option<u64>) {
     let (client, mut node) = (client(), caller % urls.len() + 1);
     loop {
         let user = format!("{node}-{caller}");
-        let body = prompt("m", json!({"user": user, "max_tokens": MAX_TOKENS, "stream": fastrand::bool()}));
+        let mut body = prompt("m", json!({"user": user, "stream": fastrand::bool()}));
+        if let Some(max_tokens) = max_tokens {
+            body["max_tokens"] = json!(max_tokens);
+        }
         let Ok(response) = client.post(format!("{}{CHAT}", urls[node - 1])).json(&body).send_checked().await else {
             node = node % urls.len() + 1;
             continue;
@@ -99,12 +102,24 @@ async fn without_a_quorum_a_call_under_a_budget_gets_503_and_is_not_billed() {
 #[tokio::test]
 #[ignore = "it makes 10,000 calls: cargo xtask test --all"]
 async fn the_bill_stays_within_the_budget_when_its_leader_is_killed() {
+    assert!(spend_through_a_kill(|_| Some(MAX_TOKENS)).await >= 95.0);
+}
+
+/// Such a call reserves up to a quarter of the remainder, so the kill can leave much more of the budget unused.
+#[tokio::test]
+#[ignore = "it makes 10,000 calls: cargo xtask test --all"]
+async fn the_bill_also_stays_within_the_budget_if_calls_have_no_max_tokens() {
+    spend_through_a_kill(|caller| caller.is_multiple_of(2).then_some(MAX_TOKENS)).await;
+}
+
+/// Spends the budget, kills its leader midway, and checks the bill. Returns the percentage of the budget that was billed.
+async fn spend_through_a_kill(max_tokens: fn(usize) -> Option<u64>) -> f64 {
     let (mut cluster, urls) = nodes_with(3, &[]).await;
     let provider = BillingProvider::start(&urls[0]).await;
     add_budget(&urls[0], BUDGET_MICROS).await;
     let shard = budget_shard(&cluster).await;
 
-    let callers = join_all((0..CALLERS).map(|caller| call_until_spent(&urls, caller)));
+    let callers = join_all((0..CALLERS).map(|caller| call_until_spent(&urls, caller, max_tokens(caller))));
     let kill = async {
         until("a third of the budget is spent", DEADLINE, async || provider.total() > BUDGET_MICROS / 3).await;
         let leader = leader_of(&cluster, shard).await;
@@ -126,6 +141,6 @@ async fn the_bill_stays_within_the_budget_when_its_leader_is_killed() {
     eprintln!("{calls} calls; in micro-dollars: budget {BUDGET_MICROS}, charged {charged}");
     eprintln!("billed {billed} ({share:.2}%), reported {in_report}");
     assert!(billed <= charged && charged <= BUDGET_MICROS);
-    assert!(share >= 95.0);
     assert_eq!(disagreements(&cluster, &provider, killed).await, [""; 0]);
+    share
 }

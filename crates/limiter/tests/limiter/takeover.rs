@@ -238,6 +238,15 @@ pub(crate) fn run(cluster: &mut Cluster, steps: &[Step], mut changed: impl FnMut
 
 fn unchanged(_: &mut Cluster, _: usize, _: usize, _: usize) {}
 
+/// Returns whether a node resets the bucket and later hands over.
+fn hands_over_reset(steps: &[Step], id: BucketId) -> bool {
+    steps.iter().enumerate().any(|(position, step)| {
+        let Step::Reset { node: leader, limit, bucket } = *step else { return false };
+        let is_handover = |later: &Step| matches!(later, Step::HandOver { node, .. } if *node == leader);
+        BucketId::new(LimitId(limit as u64), key(bucket)) == id && steps[position..].iter().any(is_handover)
+    })
+}
+
 fn violation_in(cluster: &Cluster) -> Option<String> {
     first_violation(&limits(), &cluster.admissions(), &cluster.resets())
 }
@@ -296,8 +305,8 @@ proptest! {
                 let id = BucketId::new(limit, key(bucket));
                 let (stored, found) = (cluster.nodes[1].state.remaining(id, now), Some(cluster.peek(1, limit, bucket).remaining));
                 // A reset that was handed over also removes a lost allowance, which the state counts in every bucket.
-                let was_reset = cluster.resets().iter().any(|reset| reset.bucket == id);
-                prop_assert!(stored == found || was_reset && stored < found, "{id:?}: {stored:?} stored, {found:?} found");
+                let may_differ = stored < found && hands_over_reset(&steps, id);
+                prop_assert!(stored == found || may_differ, "{id:?}: {stored:?} stored, {found:?} found");
             }
         }
     }
