@@ -4,7 +4,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use tokio::time::Instant;
-use tollgate_api_service::{AccessError, ApiService, Caller, DATABASES, Permissions, RedisClient, RejectionReason};
+use tollgate_api_service::{
+    AccessError, ApiService, Caller, Permissions, RedisClient, RejectionReason, redis_database,
+};
 use tollgate_auth::{Credential, Scope, Scopes};
 use tollgate_limiter::TenantId;
 use tollgate_listener::KeepIdle;
@@ -276,8 +278,8 @@ fn database_index(word: &[u8]) -> Result<u8, CommandError> {
         let (min, max) = (i32::MIN, i32::MAX);
         return Err(CommandError::invalid(format!("value is out of range, value must between {min} and {max}")));
     }
-    let database = u8::try_from(index).ok().filter(|database| *database < DATABASES);
-    database.ok_or_else(|| CommandError::invalid("DB index is out of range").reported_as(RejectionReason::Database))
+    redis_database(index)
+        .ok_or_else(|| CommandError::invalid("DB index is out of range").reported_as(RejectionReason::Database))
 }
 
 fn client_name(name: &[u8]) -> Result<Vec<u8>, CommandError> {

@@ -14,6 +14,11 @@ use crate::{ApiService, KeySpace, KeyedKind, Permissions};
 /// The number of databases of the Redis protocol.
 pub const DATABASES: u8 = 16;
 
+/// Returns the number of a database, if the Redis protocol has one with that number.
+pub fn redis_database(number: impl TryInto<u8>) -> Option<u8> {
+    number.try_into().ok().filter(|number| *number < DATABASES)
+}
+
 /// The audit log stores a deletion as a reset of the limit `counter/<database>/<name>`, which nodes of the previous
 /// release can store too. No limit has such a name.
 const AUDITED_START: &str = "counter/";

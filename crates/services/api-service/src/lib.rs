@@ -52,7 +52,7 @@ use crate::inline_shapes::InlineShapes;
 
 pub use access::{AccessControl, AccessError, Caller, Permissions, TOKEN_LABEL, shown_label, unless_revoked};
 pub use batches::{BatchNotDecided, NotReported};
-pub use counter_admin::{CounterContents, DATABASES, deleted_counter};
+pub use counter_admin::{CounterContents, DATABASES, deleted_counter, redis_database};
 pub use counter_names::redis_counter;
 pub use counter_scans::{CounterCensus, deleted_counters};
 pub use counting::{has_hash_tag, hash_tag};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use axum::http::StatusCode;
 use tollgate_api::{Problem, validate_endpoint, validate_labels, validate_prefix};
-use tollgate_api_service::{AccessError, DATABASES, Permissions, http_counter, redis_counter};
+use tollgate_api_service::{AccessError, DATABASES, Permissions, http_counter, redis_counter, redis_database};
 use tollgate_telemetry::{ShownCounter, unescape_counter_name};
 
 use crate::cluster_stats::busiest_counters::BusiestCounters;
@@ -78,5 +78,5 @@ fn bind(
 /// Checks the number of a database, which is `None` if it is not a small integer.
 pub(super) fn check_database(number: Option<u8>) -> Result<u8, ProblemResponse> {
     let problem = || bad_field("database", format!("the database must be from 0 to {}", DATABASES - 1));
-    number.filter(|number| *number < DATABASES).ok_or_else(problem)
+    number.and_then(redis_database).ok_or_else(problem)
 }
