@@ -153,7 +153,7 @@ fn a_key_holds_a_counter_or_a_window_of_increx() {
 }
 
 #[tokio::test]
-async fn a_long_pipeline_is_divided_only_where_it_deletes_a_window_and_its_commands_are_listed_once() {
+async fn a_long_pipeline_that_deletes_a_window_is_divided_only_there_and_its_commands_are_listed_once() {
     let (node, mut client) = start("");
     check(&mut client, "INCREX {u}window UBOUND 9 EX 9900 => [1,1]");
     let increments = (0..40).map(|key| format!("INCR {{u}}{key}"));

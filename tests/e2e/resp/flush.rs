@@ -107,13 +107,15 @@ async fn at_capacity_a_new_key_fails_alone_in_a_pipeline_and_with_all_others_in_
 }
 
 #[test]
-fn at_capacity_a_long_pipeline_with_one_tag_gets_a_reply_to_each_command() {
+fn at_capacity_the_existing_keys_of_a_long_pipeline_with_one_tag_are_counted() {
     let (_node, mut client) = start("max_buckets: 40");
     check(&mut client, "INCR {u}:old => 1\nINCREX {u}:window UBOUND 9 EX 9900 => [1,1]");
     assert!((0..40).any(|key| client.call(&format!("INCR leaked:{key}")) != 1));
 
     let new_keys: String = (0..40).map(|key| format!("INCR {{u}}:{key} => -TRYAGAIN no capacity*\n")).collect();
-    check(&mut client, &format!("{new_keys}DEL {{u}}:window => 1\nINCR {{u}}:old => 2"));
+    let script = "EVAL return(redis.call('incr',KEYS[1])) 1 {u}:old";
+    check(&mut client, &format!("{new_keys}INCR {{u}}:old => 2\n{new_keys}{script} => 3"));
+    check(&mut client, &format!("{new_keys}INCR {{u}}:old => 4\nDEL {{u}}:window => 1\nEXPIRE {{u}}:old 900 => 1"));
 }
 
 #[tokio::test]

@@ -238,6 +238,24 @@ impl Operation {
         }
     }
 
+    /// Calls `change` with each key of the command.
+    pub(crate) fn change_keys(&mut self, mut change: impl FnMut(&mut u16)) {
+        match self {
+            Self::Get(key)
+            | Self::TtlSeconds(key)
+            | Self::TtlMilliseconds(key)
+            | Self::Increment(key, _)
+            | Self::IncrementByFloat(key, _)
+            | Self::Hash(key, _)
+            | Self::Set(key, ..)
+            | Self::Expire(key, ..)
+            | Self::Persist(key) => change(key),
+            Self::GetEach(keys) | Self::Exists(keys) | Self::Delete(keys) => keys.iter_mut().for_each(change),
+            Self::Rename(from, to) => [from, to].into_iter().for_each(change),
+            Self::Time => {}
+        }
+    }
+
     /// Returns the key whose number the command reads, so that a hash is an error.
     fn needs_number(&self) -> Option<&u16> {
         match self {

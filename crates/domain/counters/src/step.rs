@@ -50,6 +50,15 @@ impl Call {
     pub fn is_new(&self) -> bool {
         matches!(self, Self::Command(Operation::IncrementByFloat(..) | Operation::Hash(..)) | Self::Scan(_))
     }
+
+    /// Calls `change` with each position of a key, so that the call can move to another step.
+    pub fn change_keys(&mut self, change: impl FnMut(&mut u16)) {
+        match self {
+            Self::Command(operation) => operation.change_keys(change),
+            Self::Script(call) => call.keys.iter_mut().map(|(_, position)| position).for_each(change),
+            Self::Tally(_) | Self::Scan(_) => {}
+        }
+    }
 }
 
 impl CounterStep {

@@ -171,12 +171,30 @@ impl<'a> Plan<'a> {
             }
             self.earlier_steps.insert(last.tag, count - 1);
         }
-        self.steps.push(Step { tag, names: SmallVec::new(), calls: Vec::new(), scripts: 0 });
+        self.steps.push(Step::new(tag));
         count
     }
 }
 
 impl<'a> Step<'a> {
+    fn new(tag: &'a [u8]) -> Self {
+        Self { tag, names: SmallVec::new(), calls: Vec::new(), scripts: 0 }
+    }
+
+    /// Returns a step with some of this step's calls, and only their keys. A leader reads every key of a step.
+    pub(crate) fn with_calls(&self, calls: &[Call]) -> Self {
+        let mut step = Self::new(self.tag);
+        for mut call in calls.iter().cloned() {
+            call.change_keys(|key| *key = step.position(self.names[usize::from(*key)]));
+            step.calls.push(call);
+        }
+        // A script without keys still needs a shard.
+        if step.names.is_empty() {
+            step.names.push(self.names[0]);
+        }
+        step
+    }
+
     /// Finds or adds a key.
     fn position(&mut self, name: &'a [u8]) -> u16 {
         let position = self.names.iter().position(|known| *known == name).unwrap_or_else(|| {
@@ -221,6 +239,15 @@ mod tests {
     #[test]
     fn a_command_with_a_list_of_keys_is_split_by_tag() {
         check("MGET a {a}1 b a; DEL b c", &[("a {a}1", 3), ("b", 2), ("c", 1)]);
+    }
+
+    #[test]
+    fn a_step_with_some_calls_has_only_their_keys() {
+        let step = Step { names: [b"{u}a".as_slice(), b"{u}b", b"{u}c"].into(), ..Step::new(b"u") };
+        let part = step.with_calls(&[Operation::get(2), Operation::Rename(1, 2)].map(Call::Command));
+        assert_eq!(part.names.join(&b' '), b"{u}c {u}b");
+        assert_eq!(part.calls, [Operation::get(0), Operation::Rename(1, 0)].map(Call::Command));
+        assert_eq!(step.with_calls(&[Call::Command(Operation::Time)]).names.len(), 1);
     }
 
     #[test]

@@ -8,7 +8,7 @@ use tollgate_counters::{Call, Operation, Reply};
 use tollgate_node::AcquireError;
 
 use crate::error::CommandError;
-use crate::plan::{MAX_STEP_CALLS, Step};
+use crate::plan::Step;
 use crate::session::Session;
 
 /// How a client has sent the calls of a step.
@@ -58,9 +58,7 @@ pub(crate) async fn run_step(
     }
 
     let (count, delete) = (calls.len(), calls.iter().position(is_delete));
-    // Each part reads all keys again, so together they must cost no more than the largest step.
-    let is_divisible =
-        grouping == Grouping::Pipeline && count.min(names.len()) > 1 && count * names.len() <= MAX_STEP_CALLS;
+    let is_divisible = grouping == Grouping::Pipeline && count.min(names.len()) > 1;
     let copy = if delete.is_some() || is_divisible { calls.clone() } else { Vec::new() };
     let is_abandoned = |attempt| session.departure.is_abandoned(attempt);
     match api_service.count_unless(&is_abandoned, session.buckets.counters(), names, calls).await {
@@ -71,29 +69,29 @@ pub(crate) async fn run_step(
         Err(NotDecided::Refused(AcquireError::NoRoom)) if is_divisible => {}
         Err(error) => return StepReplies::Each(vec![Err(step_error(error)); count].into_iter()),
     }
-
-    let groups = copy.chunk_by(|first, second| !is_divisible && !is_delete(first) && !is_delete(second)).collect();
-    StepReplies::Each(Box::pin(run_divided(api_service, session, names, groups, grouping)).await.into_iter())
+    StepReplies::Each(Box::pin(run_divided(api_service, session, step, &copy, grouping)).await.into_iter())
 }
 
-/// Runs groups of calls in turn. An error also applies to the later groups, unless a pipeline only lacks capacity.
+/// Runs the calls of `step` in groups that each `DEL` separates. A group of a pipeline that lacks capacity runs call by
+/// call. Any other error also applies to the later calls.
 async fn run_divided(
     api_service: &ApiService,
     session: &Session<'_>,
-    names: &[&[u8]],
-    groups: Vec<&[Call]>,
+    step: &Step<'_>,
+    calls: &[Call],
     grouping: Grouping,
 ) -> Vec<Result<Reply, CommandError>> {
-    let count = groups.iter().map(|group| group.len()).sum();
-    let mut results = Vec::with_capacity(count);
-    for group in groups {
-        match run_group(api_service, session, names, group).await {
+    let mut groups: Vec<_> = calls.chunk_by(|first, second| !is_delete(first) && !is_delete(second)).rev().collect();
+    let mut results = Vec::with_capacity(calls.len());
+    while let Some(group) = groups.pop() {
+        match run_group(api_service, session, step.with_calls(group)).await {
             Ok(replies) => results.extend(replies.into_iter().map(Ok)),
-            Err(error @ NotDecided::Refused(AcquireError::NoRoom)) if grouping == Grouping::Pipeline => {
-                results.extend(vec![Err(step_error(error)); group.len()]);
-            }
+            Err(error @ NotDecided::Refused(AcquireError::NoRoom)) if grouping == Grouping::Pipeline => match group {
+                [_] => results.push(Err(step_error(error))),
+                _ => groups.extend(group.chunks(1).rev()),
+            },
             Err(error) => {
-                results.resize(count, Err(step_error(error)));
+                results.resize(calls.len(), Err(step_error(error)));
                 break;
             }
         }
@@ -101,17 +99,13 @@ async fn run_divided(
     results
 }
 
-/// Runs calls as one step. A `DEL` that is alone also resets the window of its key.
-async fn run_group(
-    api_service: &ApiService,
-    session: &Session<'_>,
-    names: &[&[u8]],
-    calls: &[Call],
-) -> Result<Vec<Reply>, NotDecided> {
+/// Runs a part of a divided step. A `DEL`, which is alone in its part, also resets the window of its key.
+async fn run_group(api_service: &ApiService, session: &Session<'_>, step: Step<'_>) -> Result<Vec<Reply>, NotDecided> {
     let (space, is_abandoned) = (session.buckets.counters(), |attempt| session.departure.is_abandoned(attempt));
-    let mut replies = api_service.count_again(&is_abandoned, space, names, calls.to_vec()).await?;
-    if let ([Call::Command(Operation::Delete(keys))], [reply @ Reply::Error(_)]) = (calls, replies.as_mut_slice()) {
-        api_service.reset_keyed(space, KeyedKind::Counter, names[usize::from(keys[0])]).await?;
+    let deletes = is_delete(&step.calls[0]);
+    let mut replies = api_service.count_again(&is_abandoned, space, &step.names, step.calls).await?;
+    if deletes && let [reply @ Reply::Error(_)] = replies.as_mut_slice() {
+        api_service.reset_keyed(space, KeyedKind::Counter, step.names[0]).await?;
         *reply = Reply::Integer(1);
     }
     Ok(replies)
