@@ -107,8 +107,11 @@ async fn serve_commands(
         socket.end_answer();
 
         // A client that has reconnected to an unready node learns why its command failed, and must then try another.
+        // One that has left may still have an expiry in its input.
         let is_sent_away = std::mem::take(&mut executor.replies.has_unavailable) && *is_unready.borrow();
-        if is_sent_away || stopping.has_changed().unwrap_or(true) {
+        if is_sent_away && executor.session.departure.abandoned_for().is_none()
+            || stopping.has_changed().unwrap_or(true)
+        {
             return Err(Close::Normal);
         }
 
