@@ -7,7 +7,7 @@ use std::time::Duration;
 use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::time::sleep;
-use tollgate_test_support::cluster::{Cluster, READY, patient_places};
+use tollgate_test_support::cluster::{Cluster, Place, READY, patient_places};
 use tollgate_test_support::resp::RespClient;
 use tollgate_test_support::wait::until;
 
@@ -117,6 +117,30 @@ async fn a_node_that_thaws_drops_the_commands_of_the_clients_that_have_left() {
 
     assert_eq!({ patient }.reply(), "PONG");
     check(&mut RespClient::connect(&address), "MGET a b => [null,null]\nEXPIRE counted 900 NX => 0");
+}
+
+#[tokio::test]
+async fn a_node_that_thaws_runs_the_expiries_that_were_in_flight_when_it_paused() {
+    let places = Vec::from_iter(patient_places(3).into_iter().map(Place::with_resp));
+    let (address, mut cluster) = (places[0].resp(), Cluster::of(&places).await);
+    cluster.balanced().await;
+    let mut clients: Vec<_> = (0..100).map(|_| RespClient::connect(&address)).collect();
+    clients.iter_mut().enumerate().for_each(|(key, client)| check(client, &format!("INCR {key} => 1")));
+
+    // The paused leaders keep the expiries in flight.
+    [2, 3].into_iter().for_each(|node| cluster.pause(node));
+    clients.iter_mut().enumerate().for_each(|(key, client)| send(client, &format!("EXPIRE {key} 900")));
+    cluster.pause(1);
+    [2, 3].into_iter().for_each(|node| cluster.resume(node));
+    sleep(TIMEOUT).await;
+    clients.iter().map(RespClient::socket).for_each(close);
+    // The node's own deadline of 3 s passes too.
+    sleep(Duration::from_secs(3)).await;
+    cluster.resume(1);
+
+    let expires =
+        |key| RespClient::call_once(&address, &format!("TTL {key}")).is_some_and(|ttl| ttl.as_i64() > Some(0));
+    until("all keys expire", READY, async || (0..100).all(expires)).await;
 }
 
 #[tokio::test]

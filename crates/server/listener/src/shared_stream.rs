@@ -263,7 +263,7 @@ impl SharedStream {
         self.0.stream.try_io(Interest::PRIORITY, || Ok(())).is_ok()
     }
 
-    /// Like [`Self::is_closed`], but asks the kernel. Tokio lets a new connection read before it has polled for a close.
+    /// Like [`Self::is_closed`], but asks the kernel. A task can run before Tokio has polled for a close.
     pub fn is_closed_in_kernel(&self) -> bool {
         let mut socket = [PollFd::new(&self.0.stream, PollFlags::RDHUP)];
         poll(&mut socket, Some(&Timespec::default())).is_ok_and(|ready| ready > 0)

@@ -125,14 +125,14 @@ impl<'a> Counting<'a> {
     /// Fails with [`StepReplies::failed_from`] of each step if the client has abandoned one. It then gets no further replies.
     async fn run(&mut self, grouping: Grouping) -> Result<PartReplies, Vec<Option<usize>>> {
         let (api_service, session) = (self.api_service, self.session);
-        if let Err(error) = api_service.admit_steps(self.plan.steps.len()) {
-            return Ok(std::iter::repeat_n(Err(error.into()), self.plan.parts.len()).collect());
-        }
-
-        let mut steps: SmallVec<_, 1> = match self.plan.steps.as_mut_slice() {
-            [] => SmallVec::new(),
-            [step] => [run_step(api_service, session, step, grouping).await].into(),
-            steps => {
+        let admitted = api_service.admit_steps(self.plan.steps.len()).map_err(CommandError::from);
+        let mut steps: SmallVec<_, 1> = match (admitted, self.plan.steps.as_mut_slice()) {
+            (Err(error), steps) => {
+                steps.iter().map(|step| StepReplies::failed(error.clone(), step.calls.len())).collect()
+            }
+            (Ok(()), []) => SmallVec::new(),
+            (Ok(()), [step]) => [run_step(api_service, session, step, grouping).await].into(),
+            (Ok(()), steps) => {
                 let steps = steps.iter_mut().map(|step| run_step(api_service, session, step, grouping));
                 concurrently(api_service, steps).await.into()
             }

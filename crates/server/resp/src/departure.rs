@@ -41,9 +41,7 @@ struct State {
 
 impl<'a> Departure<'a> {
     pub(crate) fn new(socket: &'a SharedStream, pauses: &'a Pauses) -> Self {
-        let now = Instant::now();
-        let abandoned = (pauses.has_just_ended(now) && socket.is_closed_in_kernel()).then_some(now);
-        Self { socket, pauses, state: Mutex::new(State { abandoned, ..State::default() }) }
+        Self { socket, pauses, state: Mutex::default() }
     }
 
     /// Ends the running command, and starts the next. Returns `false` if that is abandoned.
@@ -52,10 +50,10 @@ impl<'a> Departure<'a> {
         let mut state = self.state.lock();
         if self.socket.is_closed() {
             state.end_after_close(now);
-            // The command and the close may be any time apart.
-            if self.pauses.has_just_ended(now) {
-                state.abandoned.get_or_insert(now);
-            }
+        }
+        // The command and the close may be any time apart.
+        if self.has_closed_during_pause(now) {
+            state.abandoned.get_or_insert(now);
         }
         state.started = Some(now);
         state.abandoned.is_none()
@@ -74,7 +72,9 @@ impl<'a> Departure<'a> {
     /// Returns whether the running command must not make this attempt. If so, the later commands are abandoned too.
     #[inline]
     pub(crate) fn is_abandoned(&self, attempt: Attempt) -> bool {
-        self.socket.is_closed() && self.state.lock().judge_after_close(attempt, Instant::now())
+        let is_closed =
+            self.socket.is_closed() || attempt == Attempt::Repeated && self.has_closed_during_pause(Instant::now());
+        is_closed && self.state.lock().judge_after_close(attempt, Instant::now())
     }
 
     /// Abandons the commands of a connection that the node closes itself.
@@ -92,6 +92,12 @@ impl<'a> Departure<'a> {
         self.socket.closed().await;
         self.state.lock().note_close(Instant::now());
         std::future::pending().await
+    }
+
+    /// After a pause, a connection can run before Tokio has polled for its close.
+    #[inline]
+    fn has_closed_during_pause(&self, now: Instant) -> bool {
+        self.pauses.has_just_ended(now) && self.socket.is_closed_in_kernel()
     }
 }
 

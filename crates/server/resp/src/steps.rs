@@ -28,6 +28,11 @@ pub(crate) enum StepReplies {
 }
 
 impl StepReplies {
+    /// Gives the same error to each of `count` calls.
+    pub(crate) fn failed(error: CommandError, count: usize) -> Self {
+        Self::Each(vec![Err(error); count].into_iter())
+    }
+
     pub(crate) fn next(&mut self) -> Result<Reply, CommandError> {
         let next = match self {
             Self::Whole(replies) => replies.next().map(Ok),
@@ -67,7 +72,7 @@ pub(crate) async fn run_step(
         Ok(replies) => return StepReplies::Whole(replies.into_iter()),
         // A new key must not keep the existing ones with its tag from being counted.
         Err(NotDecided::Refused(AcquireError::NoRoom)) if is_divisible => {}
-        Err(error) => return StepReplies::Each(vec![Err(step_error(error)); count].into_iter()),
+        Err(error) => return StepReplies::failed(step_error(error), count),
     }
     StepReplies::Each(Box::pin(run_divided(api_service, session, step, &copy, grouping)).await.into_iter())
 }
