@@ -69,8 +69,9 @@ pub(super) struct Document {
     pub(super) data: PathBuf,
     /// Node identity, cluster membership and replication.
     pub(super) cluster: Cluster,
-    /// Maximum number of buckets on this node, 1 to 10^12. A full node rejects requests that need a new bucket, instead
-    /// of evicting an existing one. Counters can take half of this, and of `max_memory`. Default: `10000000`.
+    /// Maximum number of buckets in the shards that this node leads, 1 to 10^12. A full node rejects requests that need
+    /// a new bucket, instead of evicting an existing one. Counters can take half of this, and of `max_memory`.
+    /// Default: `10000000`.
     pub(super) max_buckets: u64,
     /// Memory budget for buckets, such as `512MiB`. At least `64KiB`. If omitted, it is a quarter of the machine's
     /// memory or of the cgroup limit, whichever is lower.
