@@ -55,7 +55,7 @@ fi
 # The toolchain's LLD merges identical functions. Packed relocations require glibc 2.36.
 # rustc keeps the unused functions of an instrumented binary, and some of them cannot link statically.
 lld=$(rustc --print target-libdir)/../bin/gcc-ld
-set -- "$@" -- -C link-arg="-B$lld" -C link-arg=-fuse-ld=lld -C link-arg=-Wl,--icf=all,--gc-sections
+set -- "$@" -- -C link-arg="-B$lld" -C link-arg=-fuse-ld=lld -C link-arg=-Wl,--icf=all,--gc-sections,-z,now
 glibc_minor=$(echo __GLIBC_MINOR__ | "${tools}gcc" -E -P -include features.h - | tail -n 1)
 if [ "$glibc_minor" -ge 36 ]; then
     set -- "$@" -C link-arg=-Wl,-z,pack-relative-relocs
@@ -63,8 +63,10 @@ fi
 
 # An explicit --target keeps the flags away from procedural macros, which cannot be static.
 # With static glibc, the getrandom crate would read /dev/urandom instead of making the system call.
+# With partial RELRO, rustc calls other crates directly instead of through a table. The linker's `-z now` makes it full again.
 # The encoded form of RUSTFLAGS allows spaces in the profile's path.
-flags=$(printf '%s\037' -Ctarget-feature=+crt-static -Clinker="${tools}gcc" ${guidance:+"$guidance"} $no_debug)
+flags=$(printf '%s\037' -Ctarget-feature=+crt-static -Crelro-level=partial -Clinker="${tools}gcc" \
+    ${guidance:+"$guidance"} $no_debug)
 CARGO_ENCODED_RUSTFLAGS="$flags--cfg=getrandom_backend=\"linux_getrandom\"" \
     cargo rustc --locked --profile dist --package tollgate --bin tollgate --target "$target" --target-dir target "$@"
 
