@@ -107,7 +107,6 @@ async fn the_bill_stays_within_the_budget_when_its_leader_is_killed() {
 
 /// A call without `max_tokens` reserves up to a quarter of the remainder, so the kill can leave much more of the budget unused.
 #[tokio::test]
-#[ignore = "it has 200 callers: cargo xtask test --all"]
 async fn the_bill_also_stays_within_the_budget_if_calls_have_no_max_tokens() {
     spend_through_a_kill(|caller| caller.is_multiple_of(2).then_some(MAX_TOKENS)).await;
 }
